@@ -62,10 +62,12 @@ pub type Digest = [u8; 32];
 
 /// Returns the group that a backup has at `position`, counted from 0.
 pub fn group_at(header: &sealane_records::v1::BackupHeader, position: u32) -> u32 {
-    match header.all_records {
-        true if position == header.shards => 0,
-        true => position.saturating_add(1),
-        false => position,
+    if !header.all_records {
+        position
+    } else if position == header.shards {
+        0
+    } else {
+        position.saturating_add(1)
     }
 }
 

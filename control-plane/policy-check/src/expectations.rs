@@ -60,14 +60,16 @@ impl Change<'_> {
             // A case whose Submitter was missing has guarded nothing meanwhile, so it counts as new when that returns.
             let has_submitter = |policy: &PolicySnapshot| policy.submitters().called(&trial.case.submitter).is_some();
             let is_resumed = has_submitter(self.after) && !has_submitter(self.before);
-            match known.contains(&trial.case.encode_to_vec()) && !is_resumed {
-                false if !self.is_rollback => refusals.push(format!("{trial}: {failure}")),
-                true if trial.run(self.before, &old_keys).is_ok()
-                    && !halves.as_ref().is_some_and(is_due_to_removal) =>
-                {
-                    refusals.push(self.broken(trial, failure, &old_keys));
-                }
-                _ => warnings.push(warning(trial, &failure)),
+            let is_known = known.contains(&trial.case.encode_to_vec()) && !is_resumed;
+            if !is_known && !self.is_rollback {
+                refusals.push(format!("{trial}: {failure}"));
+            } else if is_known
+                && trial.run(self.before, &old_keys).is_ok()
+                && !halves.as_ref().is_some_and(is_due_to_removal)
+            {
+                refusals.push(self.broken(trial, failure, &old_keys));
+            } else {
+                warnings.push(warning(trial, &failure));
             }
         }
         if refusals.is_empty() {

@@ -93,10 +93,12 @@ async fn watch(groups: &Groups, store: &Store, space: Space, metrics: &Metrics) 
         if let Ok(free) = blocking::in_place(|| store.free_bytes()) {
             let was = groups.is_full();
             let full = space.is_full(was, free, store.missing_ballast());
-            groups.set_free_space(match full {
-                false => FreeSpace::Enough,
-                true if space.room(full, free) > 0 => FreeSpace::Reserve,
-                true => FreeSpace::Exhausted,
+            groups.set_free_space(if !full {
+                FreeSpace::Enough
+            } else if space.room(full, free) > 0 {
+                FreeSpace::Reserve
+            } else {
+                FreeSpace::Exhausted
             });
             if full != was {
                 tracing::warn!(free, reserve = space.reserve, full, "free space on the volume crossed the reserve");

@@ -152,7 +152,8 @@ mod tests {
     #[test]
     fn what_was_issued_fits_its_workload_and_no_other() {
         let all = workloads(&Names::new("ns", "mail"), 2);
-        let (ca, other) = (ca(), ca());
+        let other = ca();
+        let ca = ca();
         for w in &all {
             let pair = issue_for(&ca, w);
             let facts = read(w, &pair, &pair, &[&other, &ca]);
@@ -170,7 +171,8 @@ mod tests {
     #[test]
     fn a_mismatched_key_or_a_foreign_issuer_is_detected() {
         let w = &workloads(&Names::new("ns", "mail"), 1)[0];
-        let (ca, other) = (ca(), ca());
+        let other = ca();
+        let ca = ca();
         let a = issue_for(&ca, w);
         let b = issue_for(&ca, w);
         assert!(!read(w, &a, &b, &[&ca]).fits);

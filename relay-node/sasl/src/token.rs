@@ -248,8 +248,8 @@ impl<'a> Jwt<'a> {
         }
         // A NumericDate may have a fractional part (RFC 7519 section 2).
         let numeric_date = |claim: &str| claims.get(claim).and_then(Value::as_f64);
-        #[allow(clippy::cast_precision_loss, reason = "seconds since the epoch fit")]
-        let (earliest, latest) = ((now.saturating_sub(LEEWAY_SECONDS)) as f64, (now + LEEWAY_SECONDS) as f64);
+        let earliest = now.saturating_sub(LEEWAY_SECONDS) as f64;
+        let latest = (now + LEEWAY_SECONDS) as f64;
         if numeric_date("exp").is_none_or(|exp| exp <= earliest) {
             return Err("the token has expired, or has no expiry time (exp)");
         }

@@ -193,7 +193,8 @@ async fn a_swapped_volume_and_a_cloned_node_are_refused() -> Result<()> {
     cluster.control_plane_ready(Duration::from_secs(60)).await?;
     let twin = &mut copy.control_planes[2];
     twin.advertise = Some(twin.reached_at());
-    (twin.listen, twin.metrics) = (ports::free()?, ports::free()?);
+    twin.listen = ports::free()?;
+    twin.metrics = ports::free()?;
     let twin = copy.control_planes[2].clone();
     std::fs::write(copy.config(&twin.name), copy.control_plane_yaml(&twin))?;
     let mut child = copy.spec(&twin.name)?.spawn(Lifetime::WithParent)?;

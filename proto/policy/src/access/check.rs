@@ -214,10 +214,11 @@ fn lists(x: &v1::AccessRule) -> Result<(), FieldError> {
         }
     }
     let most = x.lists.iter().fold(0, |sum: u32, l| sum.saturating_add(l.weight));
-    match x.lists.is_empty() {
-        true if x.score != 0 => err("score", "is about lists, and there are none"),
-        false if x.score == 0 => err("score", "0 would fit everybody"),
-        false if x.score > most => err("score", format!("{} is never reached: all lists weigh {most}", x.score)),
+    match (x.lists.len(), x.score) {
+        (0, 0) => Ok(()),
+        (0, _) => err("score", "is about lists, and there are none"),
+        (_, 0) => err("score", "0 would fit everybody"),
+        (_, score) if score > most => err("score", format!("{score} is never reached: all lists weigh {most}")),
         _ => Ok(()),
     }
 }

@@ -152,10 +152,14 @@ impl Run {
     }
 
     fn needs(&self) -> Needs {
-        let needs = |rule: &FlowRule| match rule.edits_header() {
-            true if rule.needs_end() => Needs::WholeBody,
-            false if rule.fields().is_empty() => Needs::Envelope,
-            _ => Needs::Header,
+        let needs = |rule: &FlowRule| {
+            if rule.edits_header() && rule.needs_end() {
+                Needs::WholeBody
+            } else if rule.edits_header() || !rule.fields().is_empty() {
+                Needs::Header
+            } else {
+                Needs::Envelope
+            }
         };
         self.rules().map(needs).max().unwrap_or(Needs::Envelope)
     }

@@ -134,10 +134,12 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             refusal => refusal,
         };
         let refused: Vec<_> = resolved.hops.iter().filter_map(|h| Some((h.clone(), refusal(h)?))).collect();
-        let sts = match resolved.sts.is_some_and(|sts| sts.mode == Mode::Enforce) {
-            false => StsState::NotEnforced,
-            true if refused.is_empty() => StsState::Enforced,
-            true => StsState::Doubted,
+        let sts = if resolved.sts.is_none_or(|sts| sts.mode != Mode::Enforce) {
+            StsState::NotEnforced
+        } else if refused.is_empty() {
+            StsState::Enforced
+        } else {
+            StsState::Doubted
         };
         // If an MX host could not be resolved, it might have accepted the message. Its DNS failure
         // then replaces a permanent failure of the hosts below.

@@ -111,11 +111,14 @@ impl Cluster {
     /// Returns the statement, and the letter from which it was written.
     pub(super) fn statement(&self, facts: &Facts) -> (String, v1::Letter) {
         let mut m = QUEUED.clone();
-        m.recipients[0].set_state(match facts.has_left_queue {
-            false => State::Waiting,
-            true if facts.is_delivered() => State::Delivered,
-            true if facts.is_withdrawn => State::Expired,
-            true => State::Failed,
+        m.recipients[0].set_state(if !facts.has_left_queue {
+            State::Waiting
+        } else if facts.is_delivered() {
+            State::Delivered
+        } else if facts.is_withdrawn {
+            State::Expired
+        } else {
+            State::Failed
         });
         if facts.is_restored {
             let backup = m.entry.as_mut().unwrap().backup.get_or_insert_default();

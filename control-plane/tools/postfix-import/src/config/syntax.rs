@@ -5,7 +5,8 @@
 pub(crate) fn logical_lines(text: &str) -> Vec<(usize, String)> {
     let mut lines: Vec<(usize, String)> = Vec::new();
     for (number, line) in (1..).zip(text.lines()) {
-        let (line, content) = (line.trim_end_matches('\r'), line.trim_ascii());
+        let content = line.trim_ascii();
+        let line = line.trim_end_matches('\r');
         if content.is_empty() || content.starts_with('#') {
             continue;
         }

@@ -531,16 +531,11 @@ impl ClientSession {
         if self.refused.is_none()
             && let Some(slot) = self.outcomes.get_mut(self.answered)
         {
-            *slot = match r.is_positive() {
-                true => is_callout.then_some(RecipientOutcome::Delivered(r)),
-                false if requires_auth => {
-                    let why = Failure::authentication(r).at(Stage::Rcpt);
-                    Some(RecipientOutcome::Failed(why))
-                }
-                false => {
-                    let why = Failure::from_rcpt_reply(r).at(Stage::Rcpt);
-                    Some(RecipientOutcome::Failed(why))
-                }
+            *slot = if r.is_positive() {
+                is_callout.then_some(RecipientOutcome::Delivered(r))
+            } else {
+                let why = if requires_auth { Failure::authentication(r) } else { Failure::from_rcpt_reply(r) };
+                Some(RecipientOutcome::Failed(why.at(Stage::Rcpt)))
             };
         }
         self.answered += 1;

@@ -231,11 +231,12 @@ impl Domains {
             let has_mailboxes = matches!(delivery, Delivery::Route(_) | Delivery::Mx);
             let nobody = Recipients::Listed(BTreeSet::new());
             let exceptions = Recipients::Listed(routed.remove(name).unwrap_or_default());
-            let recipients = match has_mailboxes {
-                true => &domain.recipients,
-                false if domain.class == Class::VirtualAlias => &domain.recipients,
-                false if delivery == Delivery::Refused => &exceptions,
-                false => &nobody,
+            let recipients = if has_mailboxes || domain.class == Class::VirtualAlias {
+                &domain.recipients
+            } else if delivery == Delivery::Refused {
+                &exceptions
+            } else {
+                &nobody
             };
             let serves_nobody = *recipients == nobody && domain.aliases.is_empty();
             if serves_nobody && (name.starts_with('.') || !has_mailboxes) {
@@ -371,11 +372,13 @@ fn listed(main: Scope<'_>, class: Class, list: &str, incomplete: &mut BTreeSet<C
         if is_placeholder(name.trim_start_matches('.')) && !element.is_excluded {
             report.differs(origin, &format!("{name} gets no Domain, so its mail is refused or bounced."));
         }
-        let names = match name.starts_with('.') {
-            true if subdomains || class != Class::Relay => Vec::new(),
-            _ if is_placeholder(name.trim_start_matches('.')) => Vec::new(),
-            false if subdomains => vec![format!(".{name}"), name],
-            _ => vec![name],
+        let matches_nothing = name.starts_with('.') && (subdomains || class != Class::Relay);
+        let names = if matches_nothing || is_placeholder(name.trim_start_matches('.')) {
+            Vec::new()
+        } else if subdomains {
+            vec![format!(".{name}"), name]
+        } else {
+            vec![name]
         };
         report.not_needed(origin, "It matches no domain that others can send mail to.");
         for name in names {

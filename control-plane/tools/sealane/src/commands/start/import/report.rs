@@ -53,10 +53,12 @@ fn verdict(import: &Import) -> String {
         next.file == "master.cf" && (&next.file, next.line, &next.note) == (&last.file, last.line, &last.note)
     });
     let obstacles: Vec<String> = obstacles.into_iter().map(label).collect();
-    let mut text = String::from(match can_switch(import) {
-        true if import.steps.is_empty() => "VERDICT: This site can switch.\n",
-        true => "VERDICT: This site can switch after the steps below.\n",
-        false => "VERDICT: This site cannot switch as it stands.\n",
+    let mut text = String::from(if !can_switch(import) {
+        "VERDICT: This site cannot switch as it stands.\n"
+    } else if import.steps.is_empty() {
+        "VERDICT: This site can switch.\n"
+    } else {
+        "VERDICT: This site can switch after the steps below.\n"
     });
     for (title, lines) in [
         (

@@ -58,12 +58,12 @@ fn is_installed() -> bool {
 
 /// Returns the paragraph that ends the output of setup.
 pub(super) fn advice(is_configured: bool) -> &'static str {
-    match is_configured {
-        true if is_installed() => "",
-        true => {
-            "\n\nsendmail is configured. To put it in place of Postfix's or Exim's: \
-             apt-get install ./sealane-sendmail_*.deb"
-        }
-        false => "\n\nIf cron or PHP send mail on this machine, run this command again with --sendmail.",
+    if !is_configured {
+        "\n\nIf cron or PHP send mail on this machine, run this command again with --sendmail."
+    } else if is_installed() {
+        ""
+    } else {
+        "\n\nsendmail is configured. To put it in place of Postfix's or Exim's: \
+         apt-get install ./sealane-sendmail_*.deb"
     }
 }
