@@ -180,7 +180,8 @@ pub(crate) async fn grow(context: &Context, cluster: &RelayCluster, plan: &mut P
         return;
     };
     let note = format!(
-        "{failure}. Volumes can be expanded if their StorageClass has allowVolumeExpansion: true, which may be set at any time if its driver supports it. Otherwise restore a backup into another RelayCluster with larger volumes"
+        "{failure}. Volumes can be expanded if their StorageClass has allowVolumeExpansion: true, which may be set at \
+         any time if its driver supports it. Otherwise restore a backup into another RelayCluster with larger volumes"
     );
     context.events.refused(cluster, "GrowVolume", GROWTH_REFUSED, note.clone()).await;
     if failure.is_refusal() {

@@ -117,7 +117,12 @@ async fn prune(
         if !is_owned(&object, valid) || going || wanted(&name) {
             continue;
         }
-        tracing::info!(kind = kind.kind, %name, namespace = n.namespace(), "deleted an object that is no longer needed");
+        tracing::info!(
+            kind = kind.kind,
+            %name,
+            namespace = n.namespace(),
+            "deleted an object that is no longer needed"
+        );
         let this_one = DeleteParams {
             propagation_policy: Some(PropagationPolicy::Background),
             preconditions: Some(Preconditions { uid: object.uid(), resource_version: None }),

@@ -222,7 +222,8 @@ pub(crate) async fn deleted(context: &Context, cluster: &ClusterMeta) -> Result<
     ignore_missing(api.delete(&name, &DeleteParams::background()).await)
         .map_err(Failure::api(format!("delete ConfigMap {name}")))?;
     let kept = format!(
-        "the control plane's volumes, their key and the Secret {} are kept, and a RelayCluster of the same name will adopt them. Delete them if you do not need the queue",
+        "the control plane's volumes, their key and the Secret {} are kept, \
+         and a RelayCluster of the same name will adopt them. Delete them if you do not need the queue",
         names.ca()
     );
     context.events.waits(cluster, "Delete", DELETED, kept).await;

@@ -199,7 +199,13 @@ pub(crate) fn orphans(scope: &Scope, context: Arc<Context>, stop: CancellationTo
 fn retry_with_backoff(cluster: Arc<ClusterMeta>, error: &Failure, context: Arc<Context>) -> Action {
     let pause = context.backoff.failed(&key(&*cluster, "RelayCluster"));
     let namespace = cluster.namespace().unwrap_or_default();
-    tracing::warn!(%namespace, name = %cluster.name_any(), error = %error, ?pause, "reconciliation failed and will be retried");
+    tracing::warn!(
+        %namespace,
+        name = %cluster.name_any(),
+        error = %error,
+        ?pause,
+        "reconciliation failed and will be retried"
+    );
     Action::requeue(pause)
 }
 

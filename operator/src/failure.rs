@@ -29,7 +29,9 @@ pub(crate) enum Failure {
     },
     /// An object that is not ours already has the name that we need.
     #[error(
-        "{kind} {name} already exists and does not belong to the RelayCluster {cluster}: delete it, or give the RelayCluster another name. If it belonged to an earlier RelayCluster of this name, label it {}={} and {CLUSTER_LABEL}={cluster}",
+        "{kind} {name} already exists and does not belong to the RelayCluster {cluster}: delete it, or give the \
+         RelayCluster another name. \
+         If it belonged to an earlier RelayCluster of this name, label it {}={} and {CLUSTER_LABEL}={cluster}",
         MANAGED_BY.0,
         MANAGED_BY.1
     )]

@@ -113,7 +113,8 @@ sealane_runtime::metric_set! {
         /// Connections closed without a reply because it was unknown whether the message is durable
         "sealane_relay_unknown_outcomes" => unknown: Counter,
         /// Time from the final dot to the reply
-        "sealane_relay_enqueue_seconds" => enqueue_seconds: Histogram = Histogram::new(exponential_buckets(0.0005, 2.0, 17)),
+        "sealane_relay_enqueue_seconds" => enqueue_seconds: Histogram =
+            Histogram::new(exponential_buckets(0.0005, 2.0, 17)),
         /// Bytes of the budget for incoming bodies in use
         "sealane_relay_body_bytes" => body_bytes: Gauge,
         /// Results of SPF, DKIM, DMARC, ARC and of hooks

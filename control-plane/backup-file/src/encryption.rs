@@ -33,7 +33,8 @@ const ARMOR_MAGIC: &[u8] = b"-----BEGIN AGE ENCRYPTED FILE-----";
 pub enum OpenError {
     /// The file key does not decrypt.
     #[error(
-        "cannot be decrypted: the passphrase is not the one that the backup was made with, or the file's first lines are damaged"
+        "cannot be decrypted: the passphrase is not the one that the backup was made with, \
+         or the file's first lines are damaged"
     )]
     WrongPassphrase,
     /// The header is malformed, or fails authentication.
@@ -41,7 +42,8 @@ pub enum OpenError {
     DamagedHeader,
     /// Deriving the key would take too much memory and time.
     #[error(
-        "is refused: its scrypt work factor is {0}, and the limit is {MAX_WORK_FACTOR}. If you trust the file, decrypt it with `age --decrypt` first"
+        "is refused: its scrypt work factor is {0}, and the limit is {MAX_WORK_FACTOR}. \
+         If you trust the file, decrypt it with `age --decrypt` first"
     )]
     ExcessiveWork(u8),
     /// The file has recipients instead of a passphrase.

@@ -83,7 +83,8 @@ impl NodeChannel {
                 }
                 // Our own node has allowed the call. An older one refuses it to the role `control`.
                 Err(Status::unavailable(format!(
-                    "node {target} runs an older version, which does not accept forwarded calls: upgrade it, or connect to it directly"
+                    "node {target} runs an older version, which does not accept forwarded calls: upgrade it, \
+                     or connect to it directly"
                 )))
             })
         })

@@ -1,4 +1,5 @@
-//! Finds the private keys that a change takes out of the policy. They cannot be read back, and the history loses them too.
+//! Finds the private keys that a change takes out of the policy. They cannot be read back, and the history loses them
+//! too.
 use sealane_content::SigningCertificate;
 use sealane_policy::{document_key, smime_keys};
 use sealane_records::v1::{self, document::Kind};

@@ -29,8 +29,8 @@ pub struct Halves {
 }
 
 impl Change<'_> {
-    /// Tries every case at `now`, in seconds since 1970. Returns the warnings about those that fail without the change being at
-    /// fault, or the reason to refuse it.
+    /// Tries every case at `now`, in seconds since 1970. Returns the warnings about those that fail without the change
+    /// being at fault, or the reason to refuse it.
     ///
     /// `halves` splits the change if it removes Submitters. A failure that only the removal
     /// causes is no reason, because access must be revocable at once.

@@ -33,7 +33,11 @@ pub(crate) async fn run(groups: Arc<Groups>, proposer: Proposer, stop: Cancellat
             }
             let done = stop.run_until_cancelled(report_deleted(&groups, &proposer, &shard));
             if let Some(Err(e)) = done.await {
-                tracing::debug!(group = %shard.id(), error = %format!("{e:#}"), "deleted trace batches are not reported yet");
+                tracing::debug!(
+                    group = %shard.id(),
+                    error = %format!("{e:#}"),
+                    "deleted trace batches are not reported yet"
+                );
             }
         }
     }

@@ -90,9 +90,9 @@ pub(crate) fn belongs_to(name: &str, node_id: u64, registry: &Registry) -> anyho
     let owner = registry.nodes.get(&node_id).map_or(name, |n| n.name.as_str());
     anyhow::ensure!(
         owner == name,
-        "this is the volume of {owner} (node {node_id}), not of {name}. Give each of them its own. If that of {name} is \
-         lost, start {name} with an empty dataDir: it gets its replicas back as a new node. A node that was only renamed \
-         needs its old name: it belongs to the volume"
+        "this is the volume of {owner} (node {node_id}), not of {name}. Give each of them its own. If that of {name} \
+         is lost, start {name} with an empty dataDir: it gets its replicas back as a new node. \
+         A node that was only renamed needs its old name: it belongs to the volume"
     );
     Ok(())
 }
@@ -136,7 +136,11 @@ async fn bootstrap_or_join(
                 Err(e) => {
                     member_seen |= e.downcast_ref::<NotYet>().is_some();
                     if round.is_multiple_of(20) {
-                        tracing::info!(peer = %address, reason = %format!("{e:#}"), "cannot join through this peer yet");
+                        tracing::info!(
+                            peer = %address,
+                            reason = %format!("{e:#}"),
+                            "cannot join through this peer yet"
+                        );
                     }
                 }
             }

@@ -109,7 +109,12 @@ async fn transfer(groups: &Groups, since: &BTreeMap<GroupId, (u64, tokio::time::
         if let Some(to) = better.find(|node| view.is_available(*node))
             && !mutant!(LeadsUnreached)
         {
-            tracing::warn!(group = %id, to, "handing leadership over, because relays or nodes cannot reach this node: sealane doctor names the links");
+            tracing::warn!(
+                group = %id,
+                to,
+                "handing leadership over, because relays or nodes cannot reach this node: \
+                 sealane doctor names the links"
+            );
             group.transfer_to(to).await;
             continue;
         }

@@ -65,7 +65,8 @@ pub(super) fn check(id: GroupId, store: &GroupStore) -> anyhow::Result<()> {
     let version = blocking::in_place(|| reached(&store.reader()))?;
     anyhow::ensure!(
         version <= CLUSTER_VERSION,
-        "group {id} was changed by a later version of Sealane, whose commands this one does not know: install that version again"
+        "group {id} was changed by a later version of Sealane, whose commands this one does not know: \
+         install that version again"
     );
     Ok(())
 }
@@ -132,7 +133,11 @@ impl Group {
         let record = v1::RecordClusterVersionOp { version: CLUSTER_VERSION };
         let written = self.propose(Op::RecordClusterVersion(record), Bytes::new());
         if let Ok(Ok(_)) = tokio::time::timeout(RECORD_TIMEOUT, written).await {
-            tracing::info!(group = %self.id(), level = CLUSTER_VERSION, "all members support this node's cluster version");
+            tracing::info!(
+                group = %self.id(),
+                level = CLUSTER_VERSION,
+                "all members support this node's cluster version"
+            );
         }
     }
 

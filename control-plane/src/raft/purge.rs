@@ -38,7 +38,11 @@ impl Group {
         let beyond = by_count.max(by_size).max(retention.expired());
         retention.exceed(beyond.min(v.applied));
         for member in retention.leave_behind(&others, v.applied, now) {
-            tracing::info!(group = %self.id(), member, "a member does not catch up: the log is kept for it only within the limits");
+            tracing::info!(
+                group = %self.id(),
+                member,
+                "a member does not catch up: the log is kept for it only within the limits"
+            );
         }
         let limit = retention.limit(&others);
         let needed = if full { u64::MAX } else { limit };

@@ -153,7 +153,8 @@ impl fmt::Display for Report {
         }
         writeln!(
             f,
-            "next: bootstrap a new cluster with at least {} shards, then run: sealane restore {file} --hold salvaged{option}",
+            "next: bootstrap a new cluster with at least {} shards, then run: \
+             sealane restore {file} --hold salvaged{option}",
             self.shards
         )
     }

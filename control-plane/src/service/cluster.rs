@@ -82,7 +82,8 @@ impl ClusterService for ClusterRpc {
         }
         if let Some(node) = self.namesake(&r).await {
             return Err(Status::failed_precondition(format!(
-                "name: node {node} runs as {} with a volume of its own. Give this node another name, or end that one first",
+                "name: node {node} runs as {} with a volume of its own. \
+                 Give this node another name, or end that one first",
                 r.name
             )));
         }

@@ -36,8 +36,8 @@ use std::{
 use tokio::time::{Instant, timeout_at};
 use tonic::{Request, Response, Status};
 
-/// How long a change that keeps stored passwords or keys, or is checked against Expectations, is retried while others change the policy
-/// concurrently.
+/// How long a change that keeps stored passwords or keys, or is checked against Expectations, is retried while others
+/// change the policy concurrently.
 const CONFLICT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum size of the description of old and new values in an audit record, in bytes.
 const MAX_AUDIT_DETAIL_BYTES: usize = 4096;
@@ -246,8 +246,8 @@ fn check(documents: &[v1::Document], old: &[v1::Document]) -> Result<(), Status>
     })
 }
 
-/// Returns the warnings about the private keys that leave the policy if `documents` replace the `old` ones, and those in
-/// `remove` are removed.
+/// Returns the warnings about the private keys that leave the policy if `documents` replace the `old` ones, and those
+/// in `remove` are removed.
 fn dropped_keys(
     current: &PolicyRevision,
     documents: &[v1::Document],

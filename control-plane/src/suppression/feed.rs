@@ -76,7 +76,11 @@ impl Feeder {
                     .or_insert_with(|| Progress { position: 0, committed_at: Instant::now() });
                 let turn = timeout(TURN_TIMEOUT, Box::pin(self.turn(&shard, own))).await;
                 if let Err(e) = turn.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-                    tracing::warn!(group = %shard.id(), error = %format!("{e:#}"), "bounces and complaints are not in the suppression lists yet");
+                    tracing::warn!(
+                        group = %shard.id(),
+                        error = %format!("{e:#}"),
+                        "bounces and complaints are not in the suppression lists yet"
+                    );
                     is_idle = false;
                 }
             }
@@ -154,7 +158,11 @@ impl Feeder {
             }
         }
         if page.missed > 0 {
-            tracing::error!(group = %shard.id(), events = page.missed, "events expired before they reached the suppression lists");
+            tracing::error!(
+                group = %shard.id(),
+                events = page.missed,
+                "events expired before they reached the suppression lists"
+            );
         }
         Ok(page.position)
     }

@@ -394,7 +394,11 @@ proptest! {
                     (results(*n, epoch(n) + if *stale { 5_000_000 } else { 0 }, &[(*r, outcome)], None), 0)
                 }
                 Do::Release(n, stale) => {
-                    let l = v1::LeaseRef { id: raw(*n), epoch: epoch(n) + if *stale { 5_000_000 } else { 0 }, until_ms: 0 };
+                    let l = v1::LeaseRef {
+                        id: raw(*n),
+                        epoch: epoch(n) + if *stale { 5_000_000 } else { 0 },
+                        until_ms: 0,
+                    };
                     (Op::Release(v1::ReleaseOp { leases: vec![l], expired: true, holder_died: false }), 0)
                 }
             };

@@ -44,8 +44,8 @@ pub enum StoreError {
     },
     /// The volume has a format version that this release does not know.
     #[error(
-        "store format {found} is not known to this version, which reads up to {known}: start the version that wrote it. \
-         If no other version ever ran here, the file FORMAT is damaged. {WAY_OUT}"
+        "store format {found} is not known to this version, which reads up to {known}: \
+         start the version that wrote it. If no other version ever ran here, the file FORMAT is damaged. {WAY_OUT}"
     )]
     Format {
         /// The format version found on the volume.

@@ -290,7 +290,13 @@ impl GroupStore {
         self.core.note_erasure_work();
         self.core.sync()?;
         discard(self.core.files.as_ref(), &source.name);
-        tracing::info!(%group, index = last, octets = source.bytes, kept_bodies = referenced.len(), "snapshot installed");
+        tracing::info!(
+            %group,
+            index = last,
+            octets = source.bytes,
+            kept_bodies = referenced.len(),
+            "snapshot installed"
+        );
         Ok(())
     }
 }

@@ -23,7 +23,9 @@ use serde::{Deserialize, Serialize};
     kind = "RelayCluster",
     plural = "relayclusters",
     namespaced,
-    doc = "A mail relay: relay nodes that accept and deliver mail, and a control plane that keeps it. Mail that was accepted is synced on a majority of the control plane's volumes. The operator takes one disruptive step at a time, and none that could break a quorum.",
+    doc = "A mail relay: relay nodes that accept and deliver mail, and a control plane that keeps it. \
+           Mail that was accepted is synced on a majority of the control plane's volumes. \
+           The operator takes one disruptive step at a time, and none that could break a quorum.",
     derive = "PartialEq",
     status = "RelayClusterStatus",
     shortname = "slc",
@@ -84,8 +86,10 @@ use serde::{Deserialize, Serialize};
         description = "the step in progress",
         priority = 1
     ),
-    validation = Rule::new("self.metadata.name.size() <= 40 && self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")
-        .message("metadata.name: at most 40 characters, a-z, 0-9 and '-', beginning with a letter: the names of Services, pods and certificates are derived from it")
+    validation = Rule::new("self.metadata.name.size() <= 40 && \
+                            self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")
+        .message("metadata.name: at most 40 characters, a-z, 0-9 and '-', beginning with a letter: \
+                  the names of Services, pods and certificates are derived from it")
 )]
 #[x_kube(validation = Rule::new("!has(self.relay.autoscaling) || self.relay.replicas >= 1")
     .message("relay.replicas: 0 switches a HorizontalPodAutoscaler off; remove relay.autoscaling first"))]

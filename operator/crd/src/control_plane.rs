@@ -13,7 +13,8 @@ use std::collections::BTreeMap;
 /// Settings of the control plane.
 #[derive(KubeSchema, Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[x_kube(validation = Rule::new("self.copies <= self.replicas")
-    .message("copies: each copy needs a node of its own, so there must be at least as many replicas as copies; with fewer nodes no mail would be accepted"))]
+    .message("copies: each copy needs a node of its own, so there must be at least as many replicas as copies; \
+              with fewer nodes no mail would be accepted"))]
 #[serde(rename_all = "camelCase")]
 pub struct ControlPlane {
     /// Number of control-plane nodes: 1, or 3 to 7. Nodes are added and removed one at a time, and
@@ -29,7 +30,8 @@ pub struct ControlPlane {
     #[serde(default = "eight")]
     #[schemars(range(min = 1, max = 64))]
     #[x_kube(validation = Rule::new("self == oldSelf")
-        .message("shards: is fixed when the cluster is bootstrapped, because a message never moves between shards. For another number, create another RelayCluster and restore a backup into it"))]
+        .message("shards: is fixed when the cluster is bootstrapped, because a message never moves between shards. \
+                  For another number, create another RelayCluster and restore a backup into it"))]
     pub shards: u32,
     /// The replication factor: 1, 3 or 5. With 3, the cluster keeps working when one node is lost.
     /// It can be raised while mail flows, but never lowered.
@@ -39,7 +41,8 @@ pub struct ControlPlane {
         validation = Rule::new("self in [1, 3, 5]")
             .message("copies: must be 1, 3 or 5: an even number of copies survives no more failures than one less"),
         validation = Rule::new("self >= oldSelf")
-            .message("copies: can be raised, but not lowered. For fewer copies, create another RelayCluster and restore a backup into it")
+            .message("copies: can be raised, but not lowered. \
+                      For fewer copies, create another RelayCluster and restore a backup into it")
     )]
     pub copies: u32,
     /// The volume of each node.
@@ -93,8 +96,11 @@ pub struct ControlPlane {
 /// The volume of each node.
 #[derive(KubeSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[x_kube(
-    validation = Rule::new("has(self.storageClassName) == has(oldSelf.storageClassName) && (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)")
-        .message("storage.storageClassName: volumes cannot change their class. If nothing is on them yet, delete the RelayCluster and its PersistentVolumeClaims, and create it again. Otherwise restore a backup into another RelayCluster with the new class")
+    validation = Rule::new("has(self.storageClassName) == has(oldSelf.storageClassName) && \
+                            (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)")
+        .message("storage.storageClassName: volumes cannot change their class. If nothing is on them yet, delete the \
+                  RelayCluster and its PersistentVolumeClaims, and create it again. \
+                  Otherwise restore a backup into another RelayCluster with the new class")
         .field_path(".storageClassName")
 )]
 #[serde(rename_all = "camelCase")]

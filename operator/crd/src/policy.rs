@@ -15,7 +15,9 @@ use std::collections::BTreeMap;
     kind = "RelayPolicy",
     plural = "relaypolicies",
     namespaced,
-    doc = "Policy documents of a RelayCluster. All RelayPolicies of a cluster together are its policy, unless its policyOwnership is Shared: their documents are joined, and the same kind and name in two of them is a conflict. After a conflict or an invalid document, the current policy stays in force.",
+    doc = "Policy documents of a RelayCluster. All RelayPolicies of a cluster together are its policy, unless its \
+           policyOwnership is Shared: their documents are joined, and the same kind and name in two of them is a \
+           conflict. After a conflict or an invalid document, the current policy stays in force.",
     derive = "PartialEq",
     status = "RelayPolicyStatus",
     shortname = "slp",
@@ -88,14 +90,27 @@ pub struct ClusterRef {
     pub name: String,
 }
 
-/// One document. Domain: recipients (any, ask, or a list of local parts), recipientDelimiter, aliases {local part: [mailboxes]}, route {host, port, implicitTls, login}. Submitter: senders, from (any or strict), and passwordVerifierSecretRef or passwordVerifier or networks or tenant {provider, id, secretSecretRef}. Destination: route, tls {level, names, rootsPem, pins}, retry {delays, lifetime, tlsLifetime}, limits {connections, messagesPerConnection, messagesPerMinute, connectionsPerMinute}, utf8Header. Content: from, to, signed, signedInside, encrypted, mimeOnly, trust, otherwise. Protection: sign, encrypt, decrypt, decryptCopiesTo, exempt, algorithms, pickup. UserKey: smime {certificateSecretRef, keySecretRef}, or a list of them. Access, Flow: order, rules. Directory: protocol, url, schema, base, bind {dn, passwordSecretRef}, tls {rootsPem, names, pins}, filters, attributes, deliverTo, maps, userSenders, owners, timeout, cache. Webhook: url or urlSecretRef, secretSecretRef, events, submitters, format, tls {rootsPem, names, pins}. Expectation: cases. A text may come from a Secret of this namespace: keySecretRef {name, key} stands for the field key.
+/// One document. Domain: recipients (any, ask, or a list of local parts), recipientDelimiter, aliases {local part:
+/// [mailboxes]}, route {host, port, implicitTls, login}. Submitter: senders, from (any or strict), and
+/// passwordVerifierSecretRef or passwordVerifier or networks or tenant {provider, id, secretSecretRef}. Destination:
+/// route, tls {level, names, rootsPem, pins}, retry {delays, lifetime, tlsLifetime}, limits {connections,
+/// messagesPerConnection, messagesPerMinute, connectionsPerMinute}, utf8Header. Content: from, to, signed,
+/// signedInside, encrypted, mimeOnly, trust, otherwise. Protection: sign, encrypt, decrypt, decryptCopiesTo, exempt,
+/// algorithms, pickup. UserKey: smime {certificateSecretRef, keySecretRef}, or a list of them. Access, Flow: order,
+/// rules. Directory: protocol, url, schema, base, bind {dn, passwordSecretRef}, tls {rootsPem, names, pins}, filters,
+/// attributes, deliverTo, maps, userSenders, owners, timeout, cache. Webhook: url or urlSecretRef, secretSecretRef,
+/// events, submitters, format, tls {rootsPem, names, pins}. Expectation: cases. A text may come from a Secret of this
+/// namespace: keySecretRef {name, key} stands for the field key.
 #[derive(KubeSchema, Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[x_kube(
     validation = Rule::new("!has(self.password)")
-        .message("password: a RelayPolicy takes no password, because it would be visible to anyone who can read the resource or a backup of Kubernetes. Put its argon2id verifier (PHC form) in a Secret and name that with passwordVerifierSecretRef")
+        .message("password: a RelayPolicy takes no password, because it would be visible to anyone who can read the \
+                  resource or a backup of Kubernetes. \
+                  Put its argon2id verifier (PHC form) in a Secret and name that with passwordVerifierSecretRef")
         .reason(Reason::FieldValueForbidden)
         .field_path(".password"),
-    validation = Rule::new("self.kind == 'Submitter' || !(has(self.passwordVerifierSecretRef) || has(self.passwordVerifier))")
+    validation = Rule::new("self.kind == 'Submitter' || !(has(self.passwordVerifierSecretRef) || \
+                            has(self.passwordVerifier))")
         .message("passwordVerifier, passwordVerifierSecretRef: only a Submitter has them"),
     validation = Rule::new("!(has(self.passwordVerifierSecretRef) && has(self.passwordVerifier))")
         .message("passwordVerifierSecretRef: give either passwordVerifierSecretRef or passwordVerifier, not both")

@@ -14,19 +14,25 @@ use std::collections::BTreeMap;
 #[derive(KubeSchema, Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[x_kube(
     validation = Rule::new("!(self.listeners.mx && self.expose.clientAddress == 'Lost')")
-        .message("expose.clientAddress: Lost is not possible with listeners.mx: every client would have an address of the cluster, so SPF and limits per address would use the wrong address, and a rule that trusts internal addresses would create an open relay. Use Local or ProxyProtocol, or turn listeners.mx off")
+        .message("expose.clientAddress: Lost is not possible with listeners.mx: every client would have an address of \
+                  the cluster, so SPF and limits per address would use the wrong address, and a rule that trusts \
+                  internal addresses would create an open relay. Use Local or ProxyProtocol, or turn listeners.mx off")
         .field_path(".expose.clientAddress"),
-    validation = Rule::new("!(has(self.listeners.smtpsRelay) && self.listeners.smtpsRelay && self.expose.clientAddress == 'Lost')")
-        .message("expose.clientAddress: Lost is not possible with listeners.smtpsRelay, which checks clients' addresses as mx does. Use Local or ProxyProtocol")
+    validation = Rule::new("!(has(self.listeners.smtpsRelay) && self.listeners.smtpsRelay && \
+                            self.expose.clientAddress == 'Lost')")
+        .message("expose.clientAddress: Lost is not possible with listeners.smtpsRelay, \
+                  which checks clients' addresses as mx does. Use Local or ProxyProtocol")
         .field_path(".expose.clientAddress"),
     validation = Rule::new("!has(self.certificate.acme) || (has(self.listeners.https) && self.listeners.https)")
         .message("certificate.acme needs listeners.https: the CA validates each name on port 443")
         .field_path(".listeners"),
-    validation = Rule::new("!has(self.certificate.acme) || !has(self.additionalCertificates) || self.additionalCertificates.size() == 0")
+    validation = Rule::new("!has(self.certificate.acme) || !has(self.additionalCertificates) || \
+                            self.additionalCertificates.size() == 0")
         .message("additionalCertificates: not possible with certificate.acme: put further names into its names")
         .field_path(".additionalCertificates"),
     validation = Rule::new("!(self.expose.type == 'HostPort' && has(self.autoscaling))")
-        .message("autoscaling: with expose.type HostPort each Kubernetes node can run only one relay node: a HorizontalPodAutoscaler would create pods that cannot be scheduled")
+        .message("autoscaling: with expose.type HostPort each Kubernetes node can run only one relay node: \
+                  a HorizontalPodAutoscaler would create pods that cannot be scheduled")
         .field_path(".autoscaling")
 )]
 #[serde(rename_all = "camelCase")]
@@ -43,7 +49,8 @@ pub struct Relay {
     /// certificate must be valid for it.
     #[schemars(length(min = 3, max = 253))]
     #[x_kube(validation = Rule::new("self.matches('^[A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?([.][A-Za-z0-9]([-A-Za-z0-9]{0,61}[A-Za-z0-9])?)+$')")
-        .message("hostname: needs a fully qualified name such as mx.example.org, without a dot at the end: other mail servers look it up"))]
+        .message("hostname: needs a fully qualified name such as mx.example.org, without a dot at the end: \
+                  other mail servers look it up"))]
     pub hostname: String,
     /// The SMTP listeners to enable. At least one is required.
     #[serde(default)]
@@ -156,7 +163,8 @@ pub struct PublicCertificate {
 
 /// The SMTP listeners to enable.
 #[derive(KubeSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[x_kube(validation = Rule::new("self.mx || self.submission || self.submissions || (has(self.smtpsRelay) && self.smtpsRelay)")
+#[x_kube(validation = Rule::new("self.mx || self.submission || self.submissions || \
+    (has(self.smtpsRelay) && self.smtpsRelay)")
     .message("listeners: needs at least one of mx, submission, submissions and smtpsRelay"))]
 #[serde(rename_all = "camelCase")]
 pub struct Listeners {
@@ -182,23 +190,31 @@ pub struct Listeners {
 /// How clients reach the relay nodes.
 #[derive(KubeSchema, Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[x_kube(
-    validation = Rule::new("self.clientAddress != 'ProxyProtocol' || (has(self.proxyProtocolFrom) && self.proxyProtocolFrom.size() > 0)")
-        .message("proxyProtocolFrom: clientAddress ProxyProtocol needs the addresses of the load balancer, or any client could forge its address")
+    validation = Rule::new("self.clientAddress != 'ProxyProtocol' || (has(self.proxyProtocolFrom) && \
+                            self.proxyProtocolFrom.size() > 0)")
+        .message("proxyProtocolFrom: clientAddress ProxyProtocol needs the addresses of the load balancer, \
+                  or any client could forge its address")
         .field_path(".proxyProtocolFrom"),
-    validation = Rule::new("self.clientAddress == 'ProxyProtocol' || !has(self.proxyProtocolFrom) || self.proxyProtocolFrom.size() == 0")
-        .message("proxyProtocolFrom: is only used with clientAddress ProxyProtocol; without it the first line of each connection would be taken for SMTP")
+    validation = Rule::new("self.clientAddress == 'ProxyProtocol' || !has(self.proxyProtocolFrom) || \
+                            self.proxyProtocolFrom.size() == 0")
+        .message("proxyProtocolFrom: is only used with clientAddress ProxyProtocol; \
+                  without it the first line of each connection would be taken for SMTP")
         .field_path(".proxyProtocolFrom"),
     validation = Rule::new("self.type == 'LoadBalancer' || !has(self.loadBalancerClass)")
         .message("loadBalancerClass: is only used with type LoadBalancer")
         .field_path(".loadBalancerClass"),
-    validation = Rule::new("self.type == 'LoadBalancer' || !has(self.loadBalancerSourceRanges) || self.loadBalancerSourceRanges.size() == 0")
+    validation = Rule::new("self.type == 'LoadBalancer' || !has(self.loadBalancerSourceRanges) || \
+                            self.loadBalancerSourceRanges.size() == 0")
         .message("loadBalancerSourceRanges: is only used with type LoadBalancer")
         .field_path(".loadBalancerSourceRanges"),
     validation = Rule::new("self.type in ['LoadBalancer', 'NodePort'] || !has(self.nodePorts)")
         .message("nodePorts: is only used with type NodePort or LoadBalancer")
         .field_path(".nodePorts"),
-    validation = Rule::new("self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || (has(self.loadBalancerClass) == has(oldSelf.loadBalancerClass) && (!has(self.loadBalancerClass) || self.loadBalancerClass == oldSelf.loadBalancerClass))")
-        .message("loadBalancerClass: Kubernetes does not allow changing it: choose another type first, then LoadBalancer with the new class")
+    validation = Rule::new("self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || \
+                            (has(self.loadBalancerClass) == has(oldSelf.loadBalancerClass) && \
+                            (!has(self.loadBalancerClass) || self.loadBalancerClass == oldSelf.loadBalancerClass))")
+        .message("loadBalancerClass: Kubernetes does not allow changing it: choose another type first, \
+                  then LoadBalancer with the new class")
         .field_path(".loadBalancerClass")
 )]
 #[serde(rename_all = "camelCase")]
@@ -221,7 +237,8 @@ pub struct Expose {
     #[schemars(length(max = 64), inner(length(min = 2, max = 64)))]
     #[x_kube(
         merge_strategy = ListMerge::Set,
-        validation = Rule::new("self.all(c, isCIDR(c) && cidr(c) == cidr(c).masked())").message("proxyProtocolFrom: each entry is a range such as 10.0.0.0/8 or 2001:db8::/32, whose host bits are zero")
+        validation = Rule::new("self.all(c, isCIDR(c) && cidr(c) == cidr(c).masked())").message("proxyProtocolFrom: \
+            each entry is a range such as 10.0.0.0/8 or 2001:db8::/32, whose host bits are zero")
     )]
     pub proxy_protocol_from: Vec<String>,
     /// Annotations of the Service, for the load balancer.

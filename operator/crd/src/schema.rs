@@ -19,7 +19,13 @@ pub(crate) fn any_value(_: &mut SchemaGenerator) -> Schema {
 /// Returns the schema of a route in any of its forms, with which the API server refuses to store a
 /// secret. It does so by a length, because it applies no CEL rule below a value of several types.
 pub(crate) fn route(_: &mut SchemaGenerator) -> Schema {
-    let any = |description: &str, properties: Value| json!({ "x-kubernetes-preserve-unknown-fields": true, "description": description, "properties": properties });
+    let any = |description: &str, properties: Value| {
+        json!({
+            "x-kubernetes-preserve-unknown-fields": true,
+            "description": description,
+            "properties": properties,
+        })
+    };
     let forbidden = |name: &str| {
         let description = format!("Not allowed. Use {name}SecretRef.");
         json!({ "type": "string", "maxLength": 0, "description": description })

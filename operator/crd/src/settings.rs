@@ -38,7 +38,8 @@ impl PullPolicy {
         .message("certManager: is only used with issuer CertManager")
         .field_path(".certManager"),
     validation = Rule::new("self.caValidityHours >= 3 * self.validityHours")
-        .message("caValidityHours: must be at least three times validityHours: a CA is replaced after two thirds of its validity, and the certificates that it has signed must expire before it does")
+        .message("caValidityHours: must be at least three times validityHours: a CA is replaced after two thirds of \
+                  its validity, and the certificates that it has signed must expire before it does")
         .field_path(".caValidityHours")
 )]
 #[serde(rename_all = "camelCase")]
@@ -150,7 +151,8 @@ pub struct Telemetry {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512))]
     #[x_kube(validation = Rule::new("self.matches('^https?://[^/?#]+(/[^?#]*)?$')")
-        .message("telemetry.otlpEndpoint: write it as https://host:4317, or as http://host:4317 for a collector without TLS"))]
+        .message("telemetry.otlpEndpoint: write it as https://host:4317, \
+                  or as http://host:4317 for a collector without TLS"))]
     pub otlp_endpoint: Option<String>,
     /// The transport: grpc, which is the default, or http/protobuf.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -284,7 +284,8 @@ fn policy(p: &PolicyState) -> DesiredCondition {
         PolicyState::NotManaged => is(
             None,
             reason::NOT_MANAGED,
-            "no RelayPolicy names this cluster, so the operator leaves its policy as it is, including any submitters. Manage it with `sealane policy`"
+            "no RelayPolicy names this cluster, so the operator leaves its policy as it is, including any submitters. \
+             Manage it with `sealane policy`"
                 .to_owned(),
         ),
         PolicyState::Refused(m) => is(

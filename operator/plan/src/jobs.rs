@@ -36,7 +36,8 @@ impl JobRuns {
     pub(crate) fn cause(&self, job: &Job, failed: &JobCondition, field: &str) -> String {
         if failed.reason.as_deref() == Some("DeadlineExceeded") {
             return format!(
-                "it did not finish within {field}.timeoutSeconds. If it never started, check that its volume and Secrets exist"
+                "it did not finish within {field}.timeoutSeconds. \
+                 If it never started, check that its volume and Secrets exist"
             );
         }
         let own = self.newest_pod(job).and_then(error_of);

@@ -242,7 +242,8 @@ fn convert(d: &PolicyDocument, verifiers: &Verifiers) -> Result<v1::Document, St
     let label = label_of(d);
     if d.password.is_some() {
         return Err(format!(
-            "{label}: password: a RelayPolicy takes no password, because anyone who can read the resource would see it. Name a Secret with passwordVerifierSecretRef"
+            "{label}: password: a RelayPolicy takes no password, because anyone who can read the resource would see \
+             it. Name a Secret with passwordVerifierSecretRef"
         ));
     }
     webhook::check(&label, d)?;

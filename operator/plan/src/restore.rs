@@ -159,7 +159,8 @@ fn completed() -> RestoreProgress {
 }
 
 fn skipped() -> RestoreProgress {
-    let message = "spec.restore is ignored, because the cluster was already in use. A backup is restored only into a new RelayCluster with empty volumes";
+    let message = "spec.restore is ignored, because the cluster was already in use. \
+                   A backup is restored only into a new RelayCluster with empty volumes";
     RestoreProgress::new(Skipped, reason::NOT_EMPTY, message)
 }
 
@@ -210,7 +211,8 @@ fn cancel(i: &RestoreInput<'_>, phase: RestorePhase, job: Option<&Job>) -> Resto
         (None, _) if phase == Restoring => cancelling(Pending),
         (None, VolumeContents::Empty | VolumeContents::InUse) => cancelling(Skipped),
         (None, VolumeContents::PartlyRestored) => {
-            let message = "spec.restore was removed, but the backup is only partly restored. Put spec.restore back to continue, or delete the RelayCluster and its volumes";
+            let message = "spec.restore was removed, but the backup is only partly restored. \
+                           Put spec.restore back to continue, or delete the RelayCluster and its volumes";
             RestoreProgress::new(phase, reason::RESTORE_FAILED, message)
         }
     }

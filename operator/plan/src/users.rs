@@ -56,7 +56,9 @@ impl UserRole {
 pub enum Refusal {
     /// RBAC gives the user no role.
     #[error(
-        "{user:?} has no role on the RelayCluster {cluster}. Ask for the verb {VERB} on relayclusters/admin, relayclusters/viewer or relayclusters/helpdesk in the namespace {namespace}: the ClusterRoles with the label sealane.io/role grant it"
+        "{user:?} has no role on the RelayCluster {cluster}. Ask for the verb {VERB} on relayclusters/admin, \
+         relayclusters/viewer or relayclusters/helpdesk in the namespace {namespace}: \
+         the ClusterRoles with the label sealane.io/role grant it"
     )]
     NoRole {
         /// The Kubernetes user.
@@ -71,7 +73,8 @@ pub enum Refusal {
     UserName,
     /// The request was not answered in time.
     #[error(
-        "the request is older than {MAX_AGE_SECS} seconds: make a new one. If it is new, compare the clocks of the API server and the operator"
+        "the request is older than {MAX_AGE_SECS} seconds: make a new one. \
+         If it is new, compare the clocks of the API server and the operator"
     )]
     TooOld,
     /// The RelayCluster does not exist.
@@ -79,7 +82,8 @@ pub enum Refusal {
     NoCluster,
     /// cert-manager issues the cluster's certificates.
     #[error(
-        "cert-manager issues this cluster's certificates, so the operator has no CA to sign with. Give --cert, --key and --ca of a Certificate (docs/kubectl.md)"
+        "cert-manager issues this cluster's certificates, so the operator has no CA to sign with. \
+         Give --cert, --key and --ca of a Certificate (docs/kubectl.md)"
     )]
     CertManager,
     /// The CA's Secret is missing or is not the cluster's.

@@ -200,7 +200,8 @@ fn relay(e: &mut Errors, c: &RelayCluster) -> u64 {
     e.check(
         !(l.mx && x.client_address == ClientAddress::Lost),
         "relay.expose.clientAddress",
-        "Lost is not possible with listeners.mx: every client would have an address of the cluster, so SPF and limits per address would use the wrong address, and a rule that trusts internal addresses would create an open relay",
+        "Lost is not possible with listeners.mx: every client would have an address of the cluster, so SPF and limits \
+         per address would use the wrong address, and a rule that trusts internal addresses would create an open relay",
     );
     e.check(
         !(l.smtps_relay && x.client_address == ClientAddress::Lost),
@@ -332,7 +333,8 @@ fn certificates(e: &mut Errors, c: &RelayCluster) {
     e.check(
         s.ca_validity_hours / 3 >= s.validity_hours,
         "certificates.caValidityHours",
-        "must be at least three times validityHours: a CA is replaced after two thirds of its validity, and the certificates that it has signed must expire before it does",
+        "must be at least three times validityHours: a CA is replaced after two thirds of its validity, \
+         and the certificates that it has signed must expire before it does",
     );
 }
 

@@ -59,7 +59,9 @@ pub fn check(
     };
     let advice = if is_encrypted {
         format!(
-            "Do not restart any control-plane pod, because it could not open its volume. Put the old key back. If it is lost, store a new key in the Secret, and repeat `kubectl sealane -n {namespace} encryption rotate` while the pods run, until VolumeKeyReady is true"
+            "Do not restart any control-plane pod, because it could not open its volume. Put the old key back. \
+             If it is lost, store a new key in the Secret, and repeat `kubectl sealane -n {namespace} encryption \
+             rotate` while the pods run, until VolumeKeyReady is true"
         )
     } else {
         "Correct the Secret, or delete it".to_owned()

@@ -280,7 +280,12 @@ mod tests {
             {"type": "ReplicaFailure", "status": "True", "reason": "FailedCreate", "message": "exceeded quota"}
         ]);
         assert_eq!(reported(quota).as_deref(), Some("FailedCreate: exceeded quota"));
-        let late = json!([{"type": "Progressing", "status": "False", "reason": "ProgressDeadlineExceeded", "message": "late"}]);
+        let late = json!([{
+            "type": "Progressing",
+            "status": "False",
+            "reason": "ProgressDeadlineExceeded",
+            "message": "late",
+        }]);
         assert_eq!(reported(late).as_deref(), Some("ProgressDeadlineExceeded: late"));
     }
 
@@ -329,7 +334,10 @@ mod tests {
             "metadata": {"name": "mail-control", "generation": 4},
             "spec": {"replicas": 3, "serviceName": "x", "selector": {},
                 "template": {"spec": {"containers": [{"name": "c", "image": "sealane:2"}]}},
-                "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": {"resources": {"requests": {"storage": "10Gi"}}}}]},
+                "volumeClaimTemplates": [{
+                    "metadata": {"name": "data"},
+                    "spec": {"resources": {"requests": {"storage": "10Gi"}}},
+                }]},
             "status": {"replicas": 3, "observedGeneration": 3, "updateRevision": "mail-control-9"}
         }))
         .unwrap();

@@ -52,7 +52,8 @@ impl Document {
             None => {
                 return err(
                     "kind",
-                    "missing or unknown: Domain, Submitter, Destination, DkimKey, Content, Protection, UserKey, Access, Flow, Directory, Webhook or Expectation",
+                    "missing or unknown: Domain, Submitter, Destination, DkimKey, Content, Protection, UserKey, \
+                     Access, Flow, Directory, Webhook or Expectation",
                 );
             }
             Some(Kind::Domain(x)) => domain::check(x)?,

@@ -199,7 +199,8 @@ fn caller<B>(table: AccessTable, request: &http::Request<B>) -> Result<WorkloadI
     };
     if peer.is_revoked {
         return Err(Status::unauthenticated(format!(
-            "this certificate of {} is revoked: an administrator can issue a new one, and accept it with sealane pki reinstate",
+            "this certificate of {} is revoked: an administrator can issue a new one, \
+             and accept it with sealane pki reinstate",
             peer.certificate.identity
         )));
     }

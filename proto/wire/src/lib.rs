@@ -23,4 +23,5 @@ pub use sealane_records::{
 pub use sealane_records::{PICKUP_CODE_RULE, PICKUP_CODE_VALIDITY_MS, PICKUP_PROTECTION};
 
 /// What an administrator can do about a restore that has not finished.
-pub const UNFINISHED_RESTORE_ADVICE: &str = "let `sealane restore` finish, or run it again with the same backup. If that backup is lost: sealane restore --abandon --yes";
+pub const UNFINISHED_RESTORE_ADVICE: &str = "let `sealane restore` finish, or run it again with the same backup. \
+    If that backup is lost: sealane restore --abandon --yes";

@@ -23,7 +23,8 @@ pub fn text(bytes: &[u8]) -> Result<String, YamlError> {
     match text.lines().position(is_oddly_indented) {
         Some(n) => Err(wrong(
             n + 1,
-            "begins with a no-break space, a byte order mark or the like, which YAML takes for text: remove it, and indent with plain spaces"
+            "begins with a no-break space, a byte order mark or the like, which YAML takes for text: remove it, \
+             and indent with plain spaces"
                 .to_owned(),
         )),
         None => Ok(text),

@@ -175,7 +175,13 @@ impl Members {
         }
         let cluster = self.followed.borrow().cluster_id.clone();
         if is_news && !ClusterIncarnation::of(&cluster).is_related_to(other) {
-            tracing::error!(%address, %cluster, %other, "this node belongs to another cluster, and is ignored. To change over to that one, restore a backup into it, or restart this relay");
+            tracing::error!(
+                %address,
+                %cluster,
+                %other,
+                "this node belongs to another cluster, and is ignored. \
+                 To change over to that one, restore a backup into it, or restart this relay"
+            );
         }
         self.followed.borrow().check(address).map_err(anyhow::Error::msg)?;
         self.learn_addresses(hello);

@@ -21,7 +21,8 @@ pub(crate) enum Failure {
     #[error("the server refuses StartTLS, and TLS is mandatory: {0}")]
     StartTls(Outcome),
     #[error(
-        "TLS failed: {0}. Unless tls.pins has its key, tls.rootsPem has to list the certificate, or the CA of one with the host of `url` as a subjectAltName"
+        "TLS failed: {0}. Unless tls.pins has its key, tls.rootsPem has to list the certificate, \
+         or the CA of one with the host of `url` as a subjectAltName"
     )]
     Tls(io::Error),
     #[error("the server refuses bind.dn or bind.password: {0}")]

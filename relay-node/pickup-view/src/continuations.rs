@@ -68,7 +68,8 @@ mod tests {
         for header in [
             "Content-Disposition: attachment;\r\n filename*0*=UTF-8''Befund%20M%C3%BC;\r\n filename*1*=ller.pdf",
             "Content-Disposition: attachment; filename*1*=%BCller.pdf; FileName*0*=utf-8'de'Befund%20M%C3",
-            "Content-Disposition: attachment; filename*0*=\"iso-8859-1''Befund%20M\"; filename*1*=%FC; filename*2=\"ller.pdf\"",
+            "Content-Disposition: attachment; filename*0*=\"iso-8859-1''Befund%20M\"; filename*1*=%FC; \
+             filename*2=\"ller.pdf\"",
             "Content-Type: application/pdf; name*0=\"Befund M\"; name*1*=%C3%BCller.pdf",
         ] {
             let view = MessageView::of(format!("{header}\r\n\r\nx").as_bytes());

@@ -194,7 +194,8 @@ fn header_fields_are_encoded_according_to_their_syntax() {
         ("Subject: =?utf-8?Q?a?= ü", "Subject: =?utf-8?Q?a?= =?utf-8?B?IMO8?="),
         (
             "From: \"Müller, Jörg\" <j@x.example>, Bär (für alle) <b@x.example>",
-            "From: =?utf-8?B?TcO8bGxlciwgSsO2cmc=?= <j@x.example>, =?utf-8?B?QsOkcg==?=\r\n (=?utf-8?B?ZsO8ciBhbGxl?=) <b@x.example>",
+            "From: =?utf-8?B?TcO8bGxlciwgSsO2cmc=?= <j@x.example>, \
+             =?utf-8?B?QsOkcg==?=\r\n (=?utf-8?B?ZsO8ciBhbGxl?=) <b@x.example>",
         ),
         ("To: Jörg<jörg@x.example>, ü@x.example", "To: =?utf-8?B?SsO2cmc=?= <j__rg@x.example>, __@x.example"),
         ("Received: from ü (x) by y", "Received: from __ (x) by y"),

@@ -331,7 +331,14 @@ impl Connection {
         }
         if outcome == AuthOutcome::Rejected {
             self.context.metrics.auth_failed(self.listener.as_str());
-            tracing::info!(peer = %self.peer, listener = self.listener.as_str(), helo = self.session.helo(), user, reason, "authentication failed");
+            tracing::info!(
+                peer = %self.peer,
+                listener = self.listener.as_str(),
+                helo = self.session.helo(),
+                user,
+                reason,
+                "authentication failed"
+            );
         }
         if let AuthOutcome::Accepted(name) = &outcome
             && let Some(policy) = self.context.policy()

@@ -61,9 +61,13 @@ impl Protector {
         }
         // This comes before any key is tried, so that the deferral tells the sender nothing.
         if let Some(domain) = missing {
-            tracing::error!(%domain, "encrypted mail is deferred: apply the Protection document again with its private keys");
+            tracing::error!(
+                %domain,
+                "encrypted mail is deferred: apply the Protection document again with its private keys"
+            );
             return Err(ProtectionFailure::temporary(format!(
-                "Protection of {domain}: the keys that decrypt its mail are missing. Its policy document has to be applied again with them"
+                "Protection of {domain}: the keys that decrypt its mail are missing. \
+                 Its policy document has to be applied again with them"
             )));
         }
         for (keys, recipients) in usable {

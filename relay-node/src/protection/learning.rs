@@ -45,7 +45,11 @@ impl LearntKeys {
                 // Other relays, and this one after a restart, could be given an older list.
                 let revoked = v1::LearntKey { state: State::Revoked.into(), chain: Vec::new(), ..stored.clone() };
                 if let Err(error) = self.table.learn(&revoked).await {
-                    tracing::warn!(address = stored.address, %error, "the revocation of a learnt certificate is not recorded yet");
+                    tracing::warn!(
+                        address = stored.address,
+                        %error,
+                        "the revocation of a learnt certificate is not recorded yet"
+                    );
                 }
                 Learnt::Invalid
             }

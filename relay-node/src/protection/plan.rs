@@ -356,14 +356,19 @@ impl OutboundMessage {
         let kind = kind.unwrap_or(usual);
         plan.sign = kind.filter(|_| !self.is_outsiders_mail);
         if plan.sign.is_some() && !self.may_sign(policy, facts) {
-            tracing::info!(domain = %self.signer(facts), submitter = self.submitter, "message not signed: the From address is outside the domain or not allowed for the submitter");
+            tracing::info!(
+                domain = %self.signer(facts),
+                submitter = self.submitter,
+                "message not signed: the From address is outside the domain or not allowed for the submitter"
+            );
             plan.sign = None;
         }
         if self.is_signature_asked && plan.sign.is_none() && !is_owed {
             return Err(ProtectionFailure {
                 is_permanent: true,
                 text: format!(
-                    "Protection of {}: the message has to be signed, and there is no key for its From address, or its submitter may not use that",
+                    "Protection of {}: the message has to be signed, and there is no key for its From address, \
+                     or its submitter may not use that",
                     self.signer(facts)
                 ),
             });
@@ -382,7 +387,8 @@ impl OutboundMessage {
         let owed = self.recipients.iter().find(|r| r.owed.signature);
         if let Some(to) = owed.filter(|_| plan.sign.is_none() && plan.obstacle.is_none()) {
             plan.obstacle = Some(ProtectionFailure::temporary(format!(
-                "Protection of {}: mail to {} has to be signed, and the policy has no key for it, or its submitter may no longer use the From address. {OWED_SINCE_ACCEPTANCE}",
+                "Protection of {}: mail to {} has to be signed, and the policy has no key for it, \
+                 or its submitter may no longer use the From address. {OWED_SINCE_ACCEPTANCE}",
                 self.domain, to.named
             )));
         }
@@ -455,7 +461,8 @@ impl OutboundMessage {
                 return without(
                     true,
                     format!(
-                        "{} has no known certificate or key that is valid and not revoked. Send to any other recipients separately",
+                        "{} has no known certificate or key that is valid and not revoked. \
+                         Send to any other recipients separately",
                         recipient.named
                     ),
                 );

@@ -165,9 +165,9 @@ fn a_certificate_signs_only_while_it_is_valid() {
 
 #[test]
 fn no_spelling_of_sender_or_recipient_lets_required_mail_leave_in_clear() {
-    let yaml = "kind: Submitter\nname: shop\nnetworks: 10.0.0.1\nsenders: ['@a.example', '@b.example', '@c.example']\n---\n\
-                kind: Domain\nname: b.example\naliases: {bank: [teller@bank.example], top: [bank@b.example]}\n---\n\
-                kind: Protection\nname: a.example\nencrypt: {require: nobody@court.example}\n---\n\
+    let yaml = "kind: Submitter\nname: shop\nnetworks: 10.0.0.1\nsenders: ['@a.example', '@b.example', '@c.example']\n\
+                ---\nkind: Domain\nname: b.example\naliases: {bank: [teller@bank.example], top: [bank@b.example]}\n\
+                ---\nkind: Protection\nname: a.example\nencrypt: {require: nobody@court.example}\n---\n\
                 kind: Protection\nname: b.example\nencrypt: {require: [judge@court.example, bank@b.example]}\n";
     let documents = sealane_policy::parse_yaml(yaml, "t", &mut || [9; 16]).unwrap();
     let policy = PolicySnapshot::new(1, documents.iter().map(|d| d.wire().clone())).unwrap();

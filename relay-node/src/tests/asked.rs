@@ -171,7 +171,8 @@ async fn mail_that_the_relay_would_decrypt_for_its_mailbox_is_not_encrypted_on_t
     let bob = Identity::new(BOB);
     let with = |decrypts: bool, known: &Identity| {
         site(&format!(
-            "decrypt: {decrypts}\nencrypt: {{ require: '*', lookUp: false, certificates: {:?} }}\n---\nkind: UserKey\nname: {BOB}\nsmime: {}",
+            "decrypt: {decrypts}\nencrypt: {{ require: '*', lookUp: false, certificates: {:?} }}\n---\nkind: UserKey\n\
+             name: {BOB}\nsmime: {}",
             known.certificate,
             bob.entry()
         ))
@@ -192,7 +193,8 @@ async fn mail_that_the_relay_would_decrypt_for_its_mailbox_is_not_encrypted_on_t
 
 fn rsa(judges: &Judges, address: &str) -> Identity {
     let command = format!(
-        "openssl req -x509 -newkey rsa:2048 -noenc -keyout - -subj /CN=x -addext basicConstraints=CA:FALSE -addext subjectAltName=email:{address}"
+        "openssl req -x509 -newkey rsa:2048 -noenc -keyout - -subj /CN=x -addext basicConstraints=CA:FALSE -addext \
+         subjectAltName=email:{address}"
     );
     let both = judges.run(&command, "").unwrap();
     let (key, certificate) = both.split_at(both.find("-----BEGIN CERTIFICATE").unwrap());
@@ -205,8 +207,11 @@ async fn only_the_partners_that_are_named_get_newer_algorithms_and_a_hidden_subj
     let judges = Judges::new();
     let [ann, pia, max] = [ANN, PIA, MAX].map(|address| rsa(&judges, address));
     relay.apply_yaml(&site(&format!(
-        "{}encrypt: {{ require: '*', hideSubject: {PIA}, certificates: {:?} }}\nalgorithms: {{ aesGcm: {PIA}, rsaOaep: {PIA}, rsaPss: {PIA} }}",
-        ann.sign_field(), format!("{}{}", pia.certificate, max.certificate))));
+        "{}encrypt: {{ require: '*', hideSubject: {PIA}, certificates: {:?} }}\n\
+         algorithms: {{ aesGcm: {PIA}, rsaOaep: {PIA}, rsaPss: {PIA} }}",
+        ann.sign_field(),
+        format!("{}{}", pia.certificate, max.certificate)
+    )));
     let sent = send(&relay, &[PIA, MAX], "Subject: Diagnosis").await.unwrap();
     let printed = |message: &str| judges.run("openssl cms -cmsout -print -in in", message).unwrap();
     for (address, key, is_named) in [(PIA, &pia, true), (MAX, &max, false)] {

@@ -175,8 +175,9 @@ async fn a_signature_that_gpg_made_inside_the_encryption_is_verified() {
     let own = judges.gpg(&format!("--export-secret-keys {ANN}"), "");
     let partner = judges.gpg(&format!("--export {PIA}"), "");
     relay.apply_yaml(&format!(
-        "{DOMAINS}{DIRECTORY}kind: Protection\nname: law.example\ndecrypt: true\nsign: {{ openpgp: {{ key: {own:?} }} }}\n---\n\
-         kind: Content\nname: partner\nsigned: openpgp\nsignedInside: true\ntrust: {{ openpgpKeys: {partner:?} }}\n"
+        "{DOMAINS}{DIRECTORY}kind: Protection\nname: law.example\ndecrypt: true\n\
+         sign: {{ openpgp: {{ key: {own:?} }} }}\n---\nkind: Content\nname: partner\nsigned: openpgp\n\
+         signedInside: true\ntrust: {{ openpgpKeys: {partner:?} }}\n"
     ));
     for (signer, is_delivered) in [(PIA, true), (ANN, false)] {
         let armored = judges.gpg(&format!("-u {signer} -r {ANN} --sign --encrypt in"), PLAIN);

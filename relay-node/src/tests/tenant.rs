@@ -133,7 +133,8 @@ async fn a_recipient_that_is_refused_after_its_250_bounces_and_the_others_get_th
 async fn an_outsiders_mail_reaches_the_tenant_without_the_fields_that_it_trusts() {
     let relay = site().await;
     let forged = format!(
-        "{ID}{WRITTEN_THERE}X-MS-Exchange-Organization-AuthAs: Internal\r\nx-ms-exchange-organization-SCL :\r\n -1\r\nX-Kept: 1\r\n"
+        "{ID}{WRITTEN_THERE}X-MS-Exchange-Organization-AuthAs: Internal\r\nx-ms-exchange-organization-SCL :\r\n -1\r\n\
+         X-Kept: 1\r\n"
     );
     let queued = send(&relay, "mail.example", FAR, &[CEO], &forged).await.queued.unwrap();
     let body = String::from_utf8_lossy(&queued.body).to_ascii_lowercase();

@@ -47,7 +47,8 @@ pub(crate) async fn install(bed: &Testbed, users: usize, learnt: usize) -> Resul
     let root = authority.issuer.pem();
     let key = authority.key.serialize_pem();
     let mut policy = format!(
-        "kind: Protection\nname: {DOMAIN}\nencrypt: {{ require: '*', lookUp: false, learn: {{ rootsPem: {root:?} }} }}\n"
+        "kind: Protection\nname: {DOMAIN}\n\
+         encrypt: {{ require: '*', lookUp: false, learn: {{ rootsPem: {root:?} }} }}\n"
     );
     for n in 1..users {
         let address = format!("u{n}@{DOMAIN}");

@@ -133,7 +133,8 @@ fn main() -> Result<()> {
         );
         println!("{:<24} the CPU use of each process while no mail flows", cases::IDLE);
         println!(
-            "{:<24} {} messages to 1,000 deferring destinations, then base again, a restart, and searches of as many delivered ones, then changes of the policy",
+            "{:<24} {} messages to 1,000 deferring destinations, then base again, a restart, \
+             and searches of as many delivered ones, then changes of the policy",
             cases::WAITING,
             args.waiting
         );

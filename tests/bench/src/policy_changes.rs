@@ -44,12 +44,14 @@ pub(crate) async fn measure(bed: &Testbed, cases: usize) -> Result<Figures> {
         let domain = format!("d{n}.policy.example");
         writeln!(
             domains,
-            "kind: Domain\nname: {domain}\nrecipients: [ann, bob]\naliases: {{ sales: ann@{domain} }}\nroute: imap.{domain}\n---"
+            "kind: Domain\nname: {domain}\nrecipients: [ann, bob]\naliases: {{ sales: ann@{domain} }}\n\
+             route: imap.{domain}\n---"
         )?;
         if n % DOCUMENTS_PER_CASE == 0 {
             writeln!(
                 expectation,
-                "- {{ client: 198.51.100.7, from: x@far.example, to: sales@{domain}, expect: {{ mailboxes: [ann@{domain}], route: imap.{domain} }} }}"
+                "- {{ client: 198.51.100.7, from: x@far.example, to: sales@{domain}, expect: {{ mailboxes: \
+                 [ann@{domain}], route: imap.{domain} }} }}"
             )?;
         }
     }

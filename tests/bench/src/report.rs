@@ -146,7 +146,8 @@ impl Figures {
     /// Returns a one-line summary for the progress output.
     pub(crate) fn line(&self) -> String {
         format!(
-            "{:.0} accepted/s, {:.0} delivered/s, 250 after {} ms (p50/p90/p99/max), {:.2} CPU-ms per message, {:.1} messages per sync, {:.2} bytes written per body byte",
+            "{:.0} accepted/s, {:.0} delivered/s, 250 after {} ms (p50/p90/p99/max), {:.2} CPU-ms per message, \
+             {:.1} messages per sync, {:.2} bytes written per body byte",
             self.accepted_per_second,
             self.delivered_per_second,
             self.reply_ms,
@@ -367,10 +368,10 @@ impl Report {
             let memory = storage_nodes.map(|(_, m)| *m).max().unwrap_or(0) >> 20;
             writeln!(
                 f,
-                "{} messages waiting: {:.2} of the acceptance and {:.2} of the delivery rate of an empty queue, \
-                 250 after p99 {:.1} ms ({:.1} with an empty queue); medians of {} runs each, in turn; \
-                 `sealane queue` answers in {:.0} ms at most; {:.2} processors taken while idle; {memory} MiB at most in a control-plane node; \
-                 all killed: first 250 after {:.1} s, all ready after {:.1} s",
+                "{} messages waiting: {:.2} of the acceptance and {:.2} of the delivery rate of an empty queue, 250 \
+                 after p99 {:.1} ms ({:.1} with an empty queue); medians of {} runs each, in turn; `sealane queue` \
+                 answers in {:.0} ms at most; {:.2} processors taken while idle; {memory} MiB at most in a \
+                 control-plane node; all killed: first 250 after {:.1} s, all ready after {:.1} s",
                 w.waiting,
                 w.accepted_ratio,
                 w.delivered_ratio,
@@ -392,7 +393,8 @@ impl Report {
             let p = &w.policy_changes;
             writeln!(
                 f,
-                "a dry run of the policy takes {:.1} s. With {} documents, {} cases raise an apply of all from {:.2} to {:.2} s, and of one from {:.2} to {:.2} s",
+                "a dry run of the policy takes {:.1} s. With {} documents, \
+                 {} cases raise an apply of all from {:.2} to {:.2} s, and of one from {:.2} to {:.2} s",
                 p.dry_run, p.documents, p.cases, p.whole_file[0], p.whole_file[1], p.one_document[0], p.one_document[1]
             )?;
         }

@@ -141,7 +141,8 @@ async fn mail(mut stream: impl AsyncRead + AsyncWrite + Unpin, shared: &Shared) 
         let line = line(&mut stream, &mut buffer).await?;
         match line.get(..4).unwrap_or_default() {
             b"EHLO" => out.extend_from_slice(
-                b"250-sink.example\r\n250-PIPELINING\r\n250-SIZE 104857600\r\n250-8BITMIME\r\n250 ENHANCEDSTATUSCODES\r\n",
+                b"250-sink.example\r\n250-PIPELINING\r\n250-SIZE 104857600\r\n250-8BITMIME\r\n\
+                  250 ENHANCEDSTATUSCODES\r\n",
             ),
             b"MAIL" => out.extend_from_slice(b"250 2.1.0 ok\r\n"),
             b"RCPT" if memmem::find(&line, WAITING.as_bytes()).is_some() => {

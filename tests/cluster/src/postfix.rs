@@ -92,15 +92,16 @@ impl Postfix {
         let root = folder.display();
         let main = format!(
             "compatibility_level = 3.6\nqueue_directory = {root}/queue\ndata_directory = {root}/data\n\
-                 command_directory = /usr/sbin\ndaemon_directory = /usr/lib/postfix/sbin\nshlib_directory = /usr/lib/postfix\n\
-                 mail_owner = postfix\nsetgid_group = postdrop\nmyhostname = postfix.example\nmydestination =\n\
-                 inet_interfaces = 127.0.0.1\ninet_protocols = ipv4\nmynetworks = 127.0.0.0/8\nalias_maps =\nalias_database =\n\
-                 maillog_file = {root}/mail.log\nmaillog_file_prefixes = {root}\n\
-                 relayhost = [{}]:{}\nsmtp_tls_security_level = encrypt\nsmtp_tls_loglevel = 1\n\
-                 smtpd_tls_security_level = encrypt\nsmtpd_tls_loglevel = 1\nsmtpd_tls_received_header = yes\n\
-                 smtpd_tls_chain_files = {root}/etc/tls.pem\nsmtpd_relay_restrictions = permit_mynetworks, reject\n\
-                 virtual_mailbox_domains = postfix.example\nvirtual_mailbox_base = {root}/mail\nvirtual_mailbox_maps = static:inbox/\n\
-                 virtual_uid_maps = static:{id}\nvirtual_gid_maps = static:{id}\nminimal_backoff_time = 2s\nqueue_run_delay = 2s\n",
+             command_directory = /usr/sbin\ndaemon_directory = /usr/lib/postfix/sbin\n\
+             shlib_directory = /usr/lib/postfix\nmail_owner = postfix\nsetgid_group = postdrop\n\
+             myhostname = postfix.example\nmydestination =\ninet_interfaces = 127.0.0.1\ninet_protocols = ipv4\n\
+             mynetworks = 127.0.0.0/8\nalias_maps =\nalias_database =\nmaillog_file = {root}/mail.log\n\
+             maillog_file_prefixes = {root}\nrelayhost = [{}]:{}\nsmtp_tls_security_level = encrypt\n\
+             smtp_tls_loglevel = 1\nsmtpd_tls_security_level = encrypt\nsmtpd_tls_loglevel = 1\n\
+             smtpd_tls_received_header = yes\nsmtpd_tls_chain_files = {root}/etc/tls.pem\n\
+             smtpd_relay_restrictions = permit_mynetworks, reject\nvirtual_mailbox_domains = postfix.example\n\
+             virtual_mailbox_base = {root}/mail\nvirtual_mailbox_maps = static:inbox/\nvirtual_uid_maps = static:{id}\n\
+             virtual_gid_maps = static:{id}\nminimal_backoff_time = 2s\nqueue_run_delay = 2s\n",
             relay_to.ip(),
             relay_to.port()
         );

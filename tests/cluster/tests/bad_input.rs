@@ -95,7 +95,8 @@ async fn bytes_behind_starttls_end_the_connection(cluster: &Cluster) -> Result<(
 }
 
 async fn bare_line_ends_are_refused(cluster: &Cluster) -> Result<()> {
-    let smuggled = "MAIL FROM:<evil@client.example>\r\nRCPT TO:<me@served.example>\r\nDATA\r\nSubject: smuggled\r\n\r\nevil\r\n.\r\n";
+    let smuggled = "MAIL FROM:<evil@client.example>\r\nRCPT TO:<me@served.example>\r\nDATA\r\nSubject: smuggled\r\n\r\n\
+                    evil\r\n.\r\n";
     let ends = [
         "\n.\n",
         "\n.\r\n",
@@ -252,7 +253,8 @@ async fn a_broken_policy_names_field_and_line_and_changes_nothing() -> Result<()
     let before = cluster.admin_json(&["policy", "get"]).await?;
     let bad = [
         (
-            "kind: Domain\nname: good.example\nrecipients: any\n---\nkind: Destination\nname: \"*\"\ntls: { level: none }\n",
+            "kind: Domain\nname: good.example\nrecipients: any\n---\nkind: Destination\nname: \"*\"\n\
+             tls: { level: none }\n",
             "level",
             "7",
         ),

@@ -72,8 +72,8 @@ async fn many_large_messages_at_once_stay_within_three_budgets() -> Result<()> {
     peak = peak.max(process::peak_resident(pid)?);
     let grown = (peak - before) / MIB as u64;
     println!(
-        "{verdict}\n{CONNECTIONS} x {} MiB in {sent:.1?}, all delivered after {:.1?}; relay {} MiB before, grown by {grown} MiB of {} allowed; \
-         not finished: {} {:?}",
+        "{verdict}\n{CONNECTIONS} x {} MiB in {sent:.1?}, all delivered after {:.1?}; \
+         relay {} MiB before, grown by {grown} MiB of {} allowed; not finished: {} {:?}",
         SIZE / MIB,
         began.elapsed(),
         before / MIB as u64,

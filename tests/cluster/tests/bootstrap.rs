@@ -257,7 +257,8 @@ async fn clients_and_nodes_without_the_right_certificate_are_refused() -> Result
     ensure!(output.status.success(), "a viewer may look: {}", String::from_utf8_lossy(&output.stderr));
     // A client without a certificate is refused.
     let script = format!(
-        "printf 'PRI * HTTP/2.0\\r\\n\\r\\nSM\\r\\n\\r\\n' | timeout 5 openssl s_client -alpn h2 -quiet -connect {} 2>&1",
+        "printf 'PRI * HTTP/2.0\\r\\n\\r\\nSM\\r\\n\\r\\n' | timeout 5 openssl s_client -alpn h2 \
+         -quiet -connect {} 2>&1",
         cluster.layout.control_planes[0].listen
     );
     let output = Command::new("bash").arg("-c").arg(script).output()?;

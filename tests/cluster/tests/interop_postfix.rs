@@ -84,7 +84,8 @@ async fn postfix_relays_in_and_receives_over_tls() -> Result<()> {
     let port = postfix.address.port();
     cluster
         .apply_policy(&format!(
-            "kind: Destination\nname: postfix.example\nroute: {{ host: {host}, port: {port} }}\ntls: {{ level: encrypt }}\n"
+            "kind: Destination\nname: postfix.example\nroute: {{ host: {host}, port: {port} }}\n\
+             tls: {{ level: encrypt }}\n"
         ))
         .await?;
 
@@ -94,7 +95,8 @@ async fn postfix_relays_in_and_receives_over_tls() -> Result<()> {
     for (number, subject) in ["a", "b", "c", "d", "Gr\u{fc}\u{df}e"].iter().enumerate() {
         let token = load::token();
         let message = format!(
-            "From: a@postfix.example\nTo: you@served.example\nSubject: {subject}\nX-Ledger: {token}\n\n.\n..\nline {number}\n"
+            "From: a@postfix.example\nTo: you@served.example\nSubject: {subject}\nX-Ledger: {token}\n\n.\n..\n\
+             line {number}\n"
         );
         postfix.inject("a@postfix.example", "you@served.example", &message)?;
         tokens.push(token);

@@ -77,7 +77,8 @@ async fn every_listener_delivers_byte_for_byte() -> Result<()> {
             let token = load::token();
             let to = vec![format!("a@{SERVED}"), format!("b@{SERVED}")];
             let content = format!(
-                "{}From: demo@client.example\r\nSubject: =?utf-8?q?t?=\r\nX-Ledger: {token}\r\n\r\n.\r\n..\r\n.x\r\n\r\ntabs\tand trailing spaces  \r\n{}\r\n\r\n",
+                "{}From: demo@client.example\r\nSubject: =?utf-8?q?t?=\r\nX-Ledger: {token}\r\n\r\n.\r\n..\r\n\
+                 .x\r\n\r\ntabs\tand trailing spaces  \r\n{}\r\n\r\n",
                 complete(&token),
                 "9".repeat(998)
             );
@@ -327,9 +328,9 @@ async fn expired_mail_is_bounced() -> Result<()> {
     cluster
         .apply_policy(&format!(
             "kind: Destination\nname: slow.example\nroute: {{ host: {ip}, port: {port} }}\n\
-             retry: {{ delays: [500ms], lifetime: 3s }}\n---\n\
-             kind: Destination\nname: strict.example\nroute: {{ host: {ip}, port: {port} }}\n\
-             tls: {{ level: secure, names: [strict.example] }}\nretry: {{ delays: [500ms], lifetime: 5d, tlsLifetime: 3s }}\n",
+             retry: {{ delays: [500ms], lifetime: 3s }}\n---\nkind: Destination\nname: strict.example\n\
+             route: {{ host: {ip}, port: {port} }}\ntls: {{ level: secure, names: [strict.example] }}\n\
+             retry: {{ delays: [500ms], lifetime: 5d, tlsLifetime: 3s }}\n",
             ip = sink.ip(),
             port = sink.port(),
         ))

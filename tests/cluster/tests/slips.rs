@@ -119,7 +119,8 @@ async fn extended_mail_outlives_its_lifetime_held_or_not() -> Result<()> {
     let port = cluster.sink.address().port();
     let destination = |name| {
         format!(
-            "kind: Destination\nname: {name}\nroute: {{host: {host}, port: {port}}}\nretry: {{delays: [1s], lifetime: 12s}}\n"
+            "kind: Destination\nname: {name}\nroute: {{host: {host}, port: {port}}}\n\
+             retry: {{delays: [1s], lifetime: 12s}}\n"
         )
     };
     cluster.apply_policy_and_wait(&["down.example", "other.example"].map(destination).join("---\n")).await?;

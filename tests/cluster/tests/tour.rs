@@ -118,8 +118,8 @@ impl Shell {
             flags += &format!(" {flag} {}", free_range(count)?);
         }
         let script = format!(
-            "#!/bin/sh\ncase \"$*\" in\n'run ARGS=--detach') exec '{dev}' run --detach {flags} ;;\nstop) exec '{dev}' stop ;;\n\
-             esac\necho \"the test has no make $*\" >&2\nexit 2\n",
+            "#!/bin/sh\ncase \"$*\" in\n'run ARGS=--detach') exec '{dev}' run --detach {flags} ;;\n\
+             stop) exec '{dev}' stop ;;\nesac\necho \"the test has no make $*\" >&2\nexit 2\n",
             dev = dev.display()
         );
         let tools = home.join("tools");

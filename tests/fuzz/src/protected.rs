@@ -65,7 +65,8 @@ pub(crate) fn packets(input: &[u8]) {
     let text = BASE64_MIME.encode(input);
     let part = |subtype, label| {
         format!(
-            "Content-Type: application/{subtype}\r\n\r\n-----BEGIN PGP {label}-----\r\n\r\n{text}-----END PGP {label}-----\r\n"
+            "Content-Type: application/{subtype}\r\n\r\n-----BEGIN PGP {label}-----\r\n\r\n\
+             {text}-----END PGP {label}-----\r\n"
         )
     };
     let version = "Content-Type: application/pgp-encrypted\r\n\r\nVersion: 1\r\n";

@@ -3,32 +3,49 @@
 
 pub(crate) const CLIENTS: &[&[u8]] = &[
     b"\x00\x00EHLO a.example\r\nSTARTTLS\r\n",
-    b"\x03\x05EHLO a.example\r\nMAIL FROM:<a@b.example> SIZE=9 BODY=8BITMIME\r\nRCPT TO:<c@d.example>\r\nDATA\r\n..x\r\n.\r\nQUIT\r\n",
-    b"\x04\xffEHLO a.example\r\nAUTH PLAIN AGRlbW8Ac2VjcmV0\r\nMAIL FROM:<> RET=HDRS ENVID=a+20b REQUIRETLS\r\nRCPT TO:<\"c d\"@d.example> NOTIFY=SUCCESS ORCPT=rfc822;x@y.example\r\nBDAT 6\r\ntext\r\nBDAT 3 LAST\r\nx\r\nNOOP\r\n",
-    b"\x05\x01EHLO a.example\nAUTH LOGIN\nZGVtbw==\nc2VjcmV0\nMAIL FROM:a@b.example SMTPUTF8\nRCPT TO:j\xc3\xbcrgen@d.example\nDATA\nx\n.\nRSET\n",
+    b"\x03\x05EHLO a.example\r\nMAIL FROM:<a@b.example> SIZE=9 BODY=8BITMIME\r\nRCPT TO:<c@d.example>\r\nDATA\r\n\
+      ..x\r\n.\r\nQUIT\r\n",
+    b"\x04\xffEHLO a.example\r\nAUTH PLAIN AGRlbW8Ac2VjcmV0\r\nMAIL FROM:<> RET=HDRS ENVID=a+20b REQUIRETLS\r\n\
+      RCPT TO:<\"c d\"@d.example> NOTIFY=SUCCESS ORCPT=rfc822;x@y.example\r\nBDAT 6\r\ntext\r\nBDAT 3 LAST\r\nx\r\n\
+      NOOP\r\n",
+    b"\x05\x01EHLO a.example\nAUTH LOGIN\nZGVtbw==\nc2VjcmV0\nMAIL FROM:a@b.example SMTPUTF8\n\
+      RCPT TO:j\xc3\xbcrgen@d.example\nDATA\nx\n.\nRSET\n",
     b"\x05\x07EHLO a.example\r\nAUTH SCRAM-SHA-256 bixs\r\n*\r\nAUTH XOAUTH2\r\nZGVtbw==\r\nVRFY a\r\nHELO b\r\n",
 ];
 
 pub(crate) const SERVERS: &[&[u8]] = &[
-    b"\x00\x00220 mx ESMTP\r\n250-mx\r\n250 STARTTLS\r\n220 go\r\n250-mx\r\n250-PIPELINING\r\n250-SIZE 1000\r\n250-DSN\r\n250 8BITMIME\r\n250 ok\r\n250 2.1.5 ok\r\n550 5.1.1 no\r\n354 go\r\n250 2.0.0 taken\r\n221 bye\r\n",
-    b"\x01\x08220 mx\r\n250-mx\r\n250-AUTH PLAIN LOGIN\r\n250 REQUIRETLS\r\n334 \r\n235 2.7.0 ok\r\n250 ok\r\n250 ok\r\n452 4.5.3 enough\r\n354 go\r\n451-4.3.0 not\r\n451 4.3.0 now\r\n250 ok\r\n",
+    b"\x00\x00220 mx ESMTP\r\n250-mx\r\n250 STARTTLS\r\n220 go\r\n250-mx\r\n250-PIPELINING\r\n250-SIZE 1000\r\n\
+      250-DSN\r\n250 8BITMIME\r\n250 ok\r\n250 2.1.5 ok\r\n550 5.1.1 no\r\n354 go\r\n250 2.0.0 taken\r\n221 bye\r\n",
+    b"\x01\x08220 mx\r\n250-mx\r\n250-AUTH PLAIN LOGIN\r\n250 REQUIRETLS\r\n334 \r\n235 2.7.0 ok\r\n250 ok\r\n\
+      250 ok\r\n452 4.5.3 enough\r\n354 go\r\n451-4.3.0 not\r\n451 4.3.0 now\r\n250 ok\r\n",
     b"\x01\x01220-hi\r\n220 mx\r\n502 no\r\n250 mx\r\n421 4.3.2 closing\r\n",
 ];
 
 pub(crate) const CONTENT: &[&[u8]] = &[
     b"",
     b"From: ann@a.example\r\nTo: bob@b.example\r\nSubject: x\r\n\r\n.\r\n..\r\n.x\r\n\r\n",
-    b"From: Ann <ann@a.example>\r\nMIME-Version: 1.0\r\nContent-Type: multipart/mixed; boundary=a\r\n\r\n--a\r\nContent-Type: text/plain; charset=utf-8\r\n\r\nf\xc3\xbcr dich\r\n--a\r\nContent-Type: message/rfc822\r\nContent-Transfer-Encoding: base64\r\n\r\nU3ViamVjdDogeA0KDQp4\r\n--a--\r\n",
-    b"From: ann@a.example\r\nContent-Type: multipart/signed; protocol=\"application/pkcs7-signature\"; micalg=sha-256;\r\n\tboundary=\"b\"\r\n\r\n--b\r\nContent-Type: text/plain\r\n\r\nx\r\n--b\r\nContent-Type: application/pkcs7-signature\r\nContent-Transfer-Encoding: base64\r\n\r\nMIAGCSqGSIb3DQEHAqCAMIACAQExDzANBglghkgBZQMEAgEFADCABgkqhkiG9w0BBwEAAAAA\r\n--b--\r\n",
-    b"Relay-Trace: v=1; id=x; k=mail.example/trace+00000000; c=all; rec=00; th=00; hh=00; bh=00; s=AAAA\r\nDKIM-Signature: v=1; a=ed25519-sha256; d=a.example; s=x; h=from; bh=x; b=x\r\nReceived: from a\r\n\tby b\r\nFrom: ann@a.example\r\n\r\nx\r\n",
+    b"From: Ann <ann@a.example>\r\nMIME-Version: 1.0\r\nContent-Type: multipart/mixed; boundary=a\r\n\r\n--a\r\n\
+      Content-Type: text/plain; charset=utf-8\r\n\r\nf\xc3\xbcr dich\r\n--a\r\nContent-Type: message/rfc822\r\n\
+      Content-Transfer-Encoding: base64\r\n\r\nU3ViamVjdDogeA0KDQp4\r\n--a--\r\n",
+    b"From: ann@a.example\r\nContent-Type: multipart/signed; protocol=\"application/pkcs7-signature\"; \
+      micalg=sha-256;\r\n\tboundary=\"b\"\r\n\r\n--b\r\nContent-Type: text/plain\r\n\r\nx\r\n--b\r\n\
+      Content-Type: application/pkcs7-signature\r\nContent-Transfer-Encoding: base64\r\n\r\n\
+      MIAGCSqGSIb3DQEHAqCAMIACAQExDzANBglghkgBZQMEAgEFADCABgkqhkiG9w0BBwEAAAAA\r\n--b--\r\n",
+    b"Relay-Trace: v=1; id=x; k=mail.example/trace+00000000; c=all; rec=00; th=00; hh=00; bh=00; s=AAAA\r\n\
+      DKIM-Signature: v=1; a=ed25519-sha256; d=a.example; s=x; h=from; bh=x; b=x\r\nReceived: from a\r\n\tby b\r\n\
+      From: ann@a.example\r\n\r\nx\r\n",
     include_bytes!("../../../proto/mail/content/src/tests/openpgp/cleartext.asc"),
     include_bytes!("../../../proto/mail/content/src/tests/openpgp/encrypted.asc"),
     include_bytes!("../../../proto/mail/content/src/tests/pem/rfc1421-figure-3"),
 ];
 
 pub(crate) const SIGNATURES: &[&[u8]] = &[
-    b"DKIM-Signature: v=1; a=rsa-sha256; c=relaxed/simple; d=a.example; s=x; l=4; t=1; x=2;\r\n\th=from:subject; bh=AAAA; b=AAAA\r\nFrom: a@a.example\r\nSubject: x\r\n\r\nx  \r\n\r\n",
-    b"ARC-Seal: i=1; a=rsa-sha256; cv=none; d=a.example; s=x; b=AAAA\r\nARC-Message-Signature: i=1; a=rsa-sha256; c=relaxed/relaxed; d=a.example; s=x; h=from; bh=AAAA; b=AAAA\r\nARC-Authentication-Results: i=1; a.example; spf=pass\r\nFrom: Team: a@a.example, \"B\" <b@b.example>;\r\n\r\nx\r\n",
+    b"DKIM-Signature: v=1; a=rsa-sha256; c=relaxed/simple; d=a.example; s=x; l=4; t=1; x=2;\r\n\
+      \th=from:subject; bh=AAAA; b=AAAA\r\nFrom: a@a.example\r\nSubject: x\r\n\r\nx  \r\n\r\n",
+    b"ARC-Seal: i=1; a=rsa-sha256; cv=none; d=a.example; s=x; b=AAAA\r\n\
+      ARC-Message-Signature: i=1; a=rsa-sha256; c=relaxed/relaxed; d=a.example; s=x; h=from; bh=AAAA; b=AAAA\r\n\
+      ARC-Authentication-Results: i=1; a.example; spf=pass\r\nFrom: Team: a@a.example, \"B\" <b@b.example>;\r\n\r\n\
+      x\r\n",
 ];
 
 pub(crate) const PROXY: &[&[u8]] = &[
@@ -64,32 +81,42 @@ pub(crate) const TOKENS: &[&[u8]] = &[
     b"{\"keys\":[{\"kty\":\"RSA\",\"n\":\"AQAB\",\"e\":\"AQAB\"},{\"kty\":\"OKP\",\"crv\":\"Ed25519\",\"x\":\"AAAA\",\"kid\":\"1\"}]}",
 ];
 
-pub(crate) const DOMAIN_ANSWERS: &[&[u8]] = &[
-    b"sealane-answer/v1\noffer: abababababababababababababababababababababababababababababababab\nanswer: accept\ndomain: b.example\nselector: s1\nkey: iodf/x6zhFFXes1a/uQFRWVo3XyJ4JCGOgVXvHr0nxc=\nsignature: 9UAsm6s16tgny6EBCp5nFpYQOvGN1cxNFUcq8IztjYXIthemxXSL+b29TDppx6AawCuqYg6n2r/Y8xQyS2phCw==\n",
-];
+pub(crate) const DOMAIN_ANSWERS: &[&[u8]] =
+    &[b"sealane-answer/v1\noffer: abababababababababababababababababababababababababababababababab\nanswer: accept\n\
+        domain: b.example\nselector: s1\nkey: iodf/x6zhFFXes1a/uQFRWVo3XyJ4JCGOgVXvHr0nxc=\n\
+        signature: 9UAsm6s16tgny6EBCp5nFpYQOvGN1cxNFUcq8IztjYXIthemxXSL+b29TDppx6AawCuqYg6n2r/Y8xQyS2phCw==\n"];
 
-pub(crate) const OFFERS: &[&[u8]] = &[
-    b"Content-Type: multipart/mixed; boundary=a\r\n\r\n--a\r\nContent-Type: text/plain; name=\"offer.txt\"\r\n\r\nYSBub3RlCg==\r\n--a\r\nContent-Type: application/octet-stream; name=message.sealed\n\nAAEC\nAwQF\n--a--\n",
-];
+pub(crate) const OFFERS: &[&[u8]] =
+    &[b"Content-Type: multipart/mixed; boundary=a\r\n\r\n--a\r\nContent-Type: text/plain; name=\"offer.txt\"\r\n\r\n\
+        YSBub3RlCg==\r\n--a\r\nContent-Type: application/octet-stream; name=message.sealed\n\nAAEC\nAwQF\n--a--\n"];
 
 pub(crate) const REPLIES: &[&[u8]] = &[
-    b"In-Reply-To:\r\n <certified.04000000000000000000000000-2@mx.example>\r\n\r\nAccept.\r\n\r\n> abababababababababababababababab\r\n> ABABABABABABABABABABABABABABABAB\r\nREFUSE\r\n",
-    b"<style>p{}</style><p>I&nbsp;accept.</p><!-- x --><blockquote>abababababababababababababababab<br>abababababababababababababababab</blockquote>",
-    b"Content-Type: multipart/report\r\n\r\n--b\r\nContent-Type: message/delivery-status\r\n\r\nReporting-MTA: dns; a\r\n\r\nFinal-Recipient: rfc822; b@b\r\nAction: failed\r\nStatus: 5.1.1\r\n\r\n--b\r\n\r\nCertified-Offer-Token: 04000000000000000000000000-2.ab\r\n",
+    b"In-Reply-To:\r\n <certified.04000000000000000000000000-2@mx.example>\r\n\r\nAccept.\r\n\r\n\
+      > abababababababababababababababab\r\n> ABABABABABABABABABABABABABABABAB\r\nREFUSE\r\n",
+    b"<style>p{}</style><p>I&nbsp;accept.</p><!-- x \
+      --><blockquote>abababababababababababababababab<br>abababababababababababababababab</blockquote>",
+    b"Content-Type: multipart/report\r\n\r\n--b\r\nContent-Type: message/delivery-status\r\n\r\n\
+      Reporting-MTA: dns; a\r\n\r\nFinal-Recipient: rfc822; b@b\r\nAction: failed\r\nStatus: 5.1.1\r\n\r\n--b\r\n\r\n\
+      Certified-Offer-Token: 04000000000000000000000000-2.ab\r\n",
 ];
 
-pub(crate) const RECEIPTS: &[&[u8]] = &[
-    b"{\n  \"format\": \"sealane-certified/v1\",\n  \"offer\": \"sealane-offer/v1\\n\\n\xe2\x80\x94 a AAAAAAAA\\n\",\n  \"answer\": \"\",\n  \"log\": [\n    {\n      \"entry\": \"step: offer\\n\",\n      \"index\": 1,\n      \"path\": [\n        \"ab\"\n      ]\n    }\n  ],\n  \"checkpoint\": \"a\\n2\\nAAAA\\n\",\n  \"key\": \"a+00000000+AQ==\"\n}\n",
-];
+pub(crate) const RECEIPTS: &[&[u8]] =
+    &[b"{\n  \"format\": \"sealane-certified/v1\",\n  \"offer\": \"sealane-offer/v1\\n\\n\xe2\x80\x94 a \
+        AAAAAAAA\\n\",\n  \"answer\": \"\",\n  \"log\": [\n    {\n      \"entry\": \"step: offer\\n\",\n      \
+        \"index\": 1,\n      \"path\": [\n        \"ab\"\n      ]\n    }\n  ],\n  \"checkpoint\": \
+        \"a\\n2\\nAAAA\\n\",\n  \"key\": \"a+00000000+AQ==\"\n}\n"];
 
 pub(crate) const REPORTS: &[&[u8]] = &[
-    b"Content-Type: application/tlsrpt+json\r\n\r\n{\"organization-name\":\"a\",\"date-range\":{\"start-datetime\":\"2026-04-01T00:00:00Z\",\"end-datetime\":\"2026-04-01T23:59:59Z\"},\"contact-info\":\"a@a.example\",\"report-id\":\"1\",\"policies\":[{\"policy\":{\"policy-type\":\"sts\",\"policy-string\":[\"version: STSv1\"],\"policy-domain\":\"b.example\",\"mx-host\":[\"*.b.example\"]},\"summary\":{\"total-successful-session-count\":5,\"total-failure-session-count\":1},\"failure-details\":[{\"result-type\":\"certificate-expired\",\"sending-mta-ip\":\"192.0.2.1\",\"receiving-mx-hostname\":\"mx.b.example\",\"failed-session-count\":1}]}]}\r\n",
-    b"Content-Type: multipart/report; boundary=a\r\n\r\n--a\r\nContent-Type: application/tlsrpt+gzip\r\nContent-Transfer-Encoding: base64\r\n\r\nH4sIAAAAAAAAA6uuBQBDv6ajAgAAAA==\r\n--a--\r\n",
+    b"Content-Type: application/tlsrpt+json\r\n\r\n\
+      {\"organization-name\":\"a\",\"date-range\":{\"start-datetime\":\"2026-04-01T00:00:00Z\",\"end-datetime\":\"2026-04-01T23:59:59Z\"},\"contact-info\":\"a@a.example\",\"report-id\":\"1\",\"policies\":[{\"policy\":{\"policy-type\":\"sts\",\"policy-string\":[\"version: STSv1\"],\"policy-domain\":\"b.example\",\"mx-host\":[\"*.b.example\"]},\"summary\":{\"total-successful-session-count\":5,\"total-failure-session-count\":1},\"failure-details\":[{\"result-type\":\"certificate-expired\",\"sending-mta-ip\":\"192.0.2.1\",\"receiving-mx-hostname\":\"mx.b.example\",\"failed-session-count\":1}]}]}\r\n",
+    b"Content-Type: multipart/report; boundary=a\r\n\r\n--a\r\nContent-Type: application/tlsrpt+gzip\r\n\
+      Content-Transfer-Encoding: base64\r\n\r\nH4sIAAAAAAAAA6uuBQBDv6ajAgAAAA==\r\n--a--\r\n",
 ];
 
 pub(crate) const TXT: &[&[u8]] = &[
     b"v=TLSRPTv1; rua=mailto:tls%2Dreports@a.example?subject=x, https://a.example/x;",
-    b"v=spf1 +a:a.example/24//64 -mx ip4:192.0.2.0/24 ip6:2001:db8::/32 ~exists:%{ir}.%{l1r+-}._spf.%{d2} ptr include:b.example exp=%{S}.example redirect=c.example",
+    b"v=spf1 +a:a.example/24//64 -mx ip4:192.0.2.0/24 ip6:2001:db8::/32 ~exists:%{ir}.%{l1r+-}._spf.%{d2} ptr \
+      include:b.example exp=%{S}.example redirect=c.example",
     b"v=DMARC1; p=reject; sp=quarantine; np=none; adkim=s; aspf=r; pct=50; t=y; psd=n; rua=mailto:a@a.example",
     b"v=DKIM1; k=ed25519; p=11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo=",
     b"v=DKIM1; k=rsa; t=s; p=MIIBIjANBgkq hkiG9w0BAQEF",
@@ -103,11 +130,13 @@ pub(crate) const STS: &[&[u8]] = &[
 pub(crate) const PEM: &[&[u8]] = &[
     include_bytes!("../../../proto/runtime/src/pem/text/openssl_req_x509.pem"),
     include_bytes!("../../../proto/mail/content/src/tests/gpgsm/root.pem"),
-    b"-----BEGIN PRIVATE KEY-----\nMC4CAQAwBQYDK2VwBCIEINTuctv5E1hK1bbY8fdp+K06/nwoy/HU++CXqI9EdVhC\n-----END PRIVATE KEY-----\n",
+    b"-----BEGIN PRIVATE KEY-----\nMC4CAQAwBQYDK2VwBCIEINTuctv5E1hK1bbY8fdp+K06/nwoy/HU++CXqI9EdVhC\n\
+      -----END PRIVATE KEY-----\n",
 ];
 
 pub(crate) const POLICIES: &[&[u8]] = &[
-    b"kind: Domain\nname: a.example\nrecipients: [ann, bob]\naliases:\n  sales: [ann@a.example]\n---\nkind: Destination\nname: '*'\nroute: { host: mx.example, port: 25 }\ntls: { level: encrypt }\n",
+    b"kind: Domain\nname: a.example\nrecipients: [ann, bob]\naliases:\n  sales: [ann@a.example]\n---\n\
+      kind: Destination\nname: '*'\nroute: { host: mx.example, port: 25 }\ntls: { level: encrypt }\n",
     b"kind: Submitter\nname: app\nsenders: [\"@a.example\"]\nnetworks: [10.0.0.0/8]\n...\n# nothing\n--- \n",
     b"\xef\xbb\xbfkind: Content\r\nname: a.example\r\nincoming:\r\n  signature: demand\r\n",
 ];
@@ -152,7 +181,8 @@ pub(crate) const POLICY_REPLIES: &[&[u8]] = &[
 ];
 
 pub(crate) const DMARC_REPORTS: &[&[u8]] = &[
-    b"<feedback><report_metadata><org_name>b &amp; c</org_name><report_id>1</report_id><date_range><begin>1</begin><end>2</end></date_range></report_metadata><policy_published><domain>a.example</domain></policy_published><record><row><source_ip>192.0.2.1</source_ip><count>3</count><policy_evaluated><dkim>pass</dkim><reason><type>other</type></reason></policy_evaluated></row><auth_results><dkim><domain>a.example</domain><result>pass</result></dkim><spf><scope>helo</scope></spf></auth_results></record></feedback>",
+    b"<feedback><report_metadata><org_name>b &amp; \
+      c</org_name><report_id>1</report_id><date_range><begin>1</begin><end>2</end></date_range></report_metadata><policy_published><domain>a.example</domain></policy_published><record><row><source_ip>192.0.2.1</source_ip><count>3</count><policy_evaluated><dkim>pass</dkim><reason><type>other</type></reason></policy_evaluated></row><auth_results><dkim><domain>a.example</domain><result>pass</result></dkim><spf><scope>helo</scope></spf></auth_results></record></feedback>",
     b"Content-Type: text/xml\r\n\r\n<!DOCTYPE feedback [<!ENTITY a \"b\">]><feedback><![CDATA[x]]>&a;&#65;</feedback>",
     b"\x50\x4b\x03\x04\x14\x00\x00\x00\x08\x00\x00\x00\x21\x00\x3c\xd7\x4a\xfa\x0f\x00\x00\x00\x15\x00\x00\x00\x01\x00\x00\x00\x72\xb3\x49\x4b\x4d\x4d\x49\x4a\x4c\xce\xb6\xb3\xd1\x87\x33\x01\x50\x4b\x01\x02\x14\x03\x14\x00\x00\x00\x08\x00\x00\x00\x21\x00\x3c\xd7\x4a\xfa\x0f\x00\x00\x00\x15\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x80\x01\x00\x00\x00\x00\x72\x50\x4b\x05\x06\x00\x00\x00\x00\x01\x00\x01\x00\x2f\x00\x00\x00\x2e\x00\x00\x00\x00\x00",
 ];

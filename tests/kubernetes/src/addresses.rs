@@ -218,7 +218,8 @@ mod tests {
         let pod = directory.pod("ns", "mail-control-1", 7000).unwrap();
         let own = directory.pod("ns", "mail-control-0", 7000).unwrap();
         let service = directory.service("ns", "mail-control-client", 7000).unwrap();
-        let text = "listen: 0.0.0.0:7000\npeers: [\"mail-control-1.mail-control.ns.svc:7000\", mail-control-client.ns.svc:7000]\nx: a.svc:1 .svc: y";
+        let text = "listen: 0.0.0.0:7000\npeers: [\"mail-control-1.mail-control.ns.svc:7000\", \
+                    mail-control-client.ns.svc:7000]\nx: a.svc:1 .svc: y";
         let name = ("ns".to_owned(), "mail-control-0".to_owned());
         let out = directory.rewrite(text, &name, &[7000]).unwrap();
         assert_eq!(out, format!("listen: {own}\npeers: [\"{pod}\", {service}]\nx: a.svc:1 .svc: y"));

@@ -118,7 +118,11 @@ mod tests {
     fn a_careless_pod_has_many_faults() {
         let pod = json!({ "kind": "Pod", "metadata": { "name": "a" }, "spec": {
             "hostNetwork": true,
-            "containers": [{ "name": "c", "image": "registry:5000/x", "securityContext": { "capabilities": { "drop": ["NET_RAW"] } } }],
+            "containers": [{
+                "name": "c",
+                "image": "registry:5000/x",
+                "securityContext": { "capabilities": { "drop": ["NET_RAW"] } },
+            }],
         } });
         let faults = faults(&pod).join("\n");
         for expected in

@@ -111,7 +111,8 @@ pub fn check_action(role: Role, scope: &AccessScope, action: Action) -> Result<(
     }
     if role == Role::Helpdesk && !matches!(action, Action::Retry | Action::Release) {
         return Err(Status::permission_denied(
-            "role helpdesk may only retry and release mail: to hold, bounce, delete or extend it, use an identity with the role admin",
+            "role helpdesk may only retry and release mail: to hold, bounce, delete or extend it, \
+             use an identity with the role admin",
         ));
     }
     Ok(())

@@ -6,7 +6,8 @@ use sealane_types::{Mailbox, ReversePath};
 const SITE: &str =
     "kind: Domain\nname: law.example\n---\nkind: Submitter\nname: app\npassword: p\nsenders: '@law.example'\n---\n";
 const COURT: &str = "kind: Expectation\nname: court\ncases:\n\
-                     - { submitter: app, from: ann@law.example, to: clerk@court.example, expect: { encrypted: required } }\n---\n";
+                     - { submitter: app, from: ann@law.example, to: clerk@court.example, expect: \
+                     { encrypted: required } }\n---\n";
 /// Two instants in seconds since 1970, between which [`dated`] certificates expire.
 const NOW: u64 = 1_800_000_000;
 const LATER: u64 = 2_000_000_000;
@@ -21,7 +22,8 @@ fn dated(address: &str) -> String {
 fn encrypts(setting: &str) -> String {
     let certificate = dated("clerk@court.example");
     format!(
-        "kind: Protection\nname: law.example\nencrypt: {{ {setting}: '@court.example', certificates: {certificate:?} }}\n---\n"
+        "kind: Protection\nname: law.example\n\
+         encrypt: {{ {setting}: '@court.example', certificates: {certificate:?} }}\n---\n"
     )
 }
 
@@ -41,8 +43,9 @@ fn a_change_that_breaks_a_case_is_refused_with_both_outcomes_and_the_document() 
     let require = encrypts("require");
     let prefer = encrypts("prefer");
     let refusal = change(&[SITE, COURT, &require], &[SITE, COURT], NOW).unwrap_err();
-    let expected = "Expectation/court: cases: case 1 (ann@law.example -> clerk@court.example): gets encrypted: required now \
-                    (Protection/law.example: encrypt), but would get encrypted: never (default). Nothing was changed";
+    let expected = "Expectation/court: cases: case 1 (ann@law.example -> clerk@court.example): gets encrypted: \
+                    required now (Protection/law.example: encrypt), but would get encrypted: never (default). \
+                    Nothing was changed";
     assert!(refusal.starts_with(expected), "{refusal}");
     assert!(change(&[SITE, COURT, &require], &[SITE, COURT, &prefer], NOW).is_err());
     let changed = COURT.replace("required", "preferred");

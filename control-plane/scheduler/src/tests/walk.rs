@@ -17,7 +17,8 @@ enum Do {
 
 fn step() -> impl Strategy<Value = Do> {
     prop_oneof![
-        6 => (0u64..40, 0u8..4, 0u8..3, 0u64..300).prop_map(|(n, destination, sender, delay)| Do::New { n, destination, sender, delay }),
+        6 => (0u64..40, 0u8..4, 0u8..3, 0u64..300)
+            .prop_map(|(n, destination, sender, delay)| Do::New { n, destination, sender, delay }),
         4 => (1usize..6).prop_map(|max| Do::Work { max }),
         4 => any::<bool>().prop_map(|keep| Do::Settle { keep }),
         1 => (0u8..4).prop_map(|destination| Do::Refuse { destination }),
@@ -33,7 +34,11 @@ proptest! {
     /// is assigned early, twice or during a pause. At the end, everything has been assigned and no
     /// state is left.
     #[test]
-    fn random_work_keeps_every_rule(steps in prop::collection::vec(step(), 1..120), limit in 1u32..4, credits in 1u32..6) {
+    fn random_work_keeps_every_rule(
+        steps in prop::collection::vec(step(), 1..120),
+        limit in 1u32..4,
+        credits in 1u32..6,
+    ) {
         let limits = |d: &str| Limit { leases: limit, first: limit, rated: d == "d0" };
         let mut s = with_relay(credits);
         let mut now = 1_000u64;

@@ -178,11 +178,12 @@ mod tests {
 
     #[test]
     fn mail_goes_to_relays_that_have_its_address_or_another_one_while_that_warms_up() {
-        let yaml = "kind: Destination\nname: a.example\negress: {address: 192.0.2.5}\n---\n\
-                    kind: Submitter\nname: shop\nnetworks: 10.0.0.1\nsenders: '*'\n\
-                    egress: {address: 192.0.2.9, warmUp: {begins: 2026-12-01, perDay: [9]}}\n---\n\
-                    kind: Submitter\nname: news\nnetworks: 10.0.0.2\nsenders: '*'\n\
-                    egress: {proxy: '10.0.0.5:1080', warmUp: {begins: 2026-12-01, perDay: [9], otherwise: {address: 192.0.2.5}}}\n";
+        let yaml = "kind: Destination\nname: a.example\negress: {address: 192.0.2.5}\n---\nkind: Submitter\n\
+                    name: shop\nnetworks: 10.0.0.1\nsenders: '*'\n\
+                    egress: {address: 192.0.2.9, warmUp: {begins: 2026-12-01, perDay: [9]}}\n---\nkind: Submitter\n\
+                    name: news\nnetworks: 10.0.0.2\nsenders: '*'\n\
+                    egress: {proxy: '10.0.0.5:1080', warmUp: {begins: 2026-12-01, perDay: [9], \
+                    otherwise: {address: 192.0.2.5}}}\n";
         let documents = sealane_policy::parse_yaml(yaml, "t", &mut || [9; 16]).expect("a policy");
         let documents = documents.iter().map(|d| d.wire().clone());
         let mut known = Capabilities::default();

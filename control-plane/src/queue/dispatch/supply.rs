@@ -49,8 +49,8 @@ impl Dispatch {
         self.index().scheduler.short(self.steady_ms(), MAX_TOKEN_DESTINATIONS, &rules)
     }
 
-    /// Gives the tokens that were granted for each demand to the scheduler. They are valid until `until_ms` on the clock of
-    /// [`Self::steady_ms`].
+    /// Gives the tokens that were granted for each demand to the scheduler. They are valid until `until_ms` on the
+    /// clock of [`Self::steady_ms`].
     fn supply(&self, demands: &[TokenDemand], granted: &[Tokens], until_ms: u64) {
         for (demand, tokens) in demands.iter().zip(granted) {
             self.index().scheduler.grant(demand, tokens.count, until_ms);

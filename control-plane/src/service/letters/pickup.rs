@@ -149,7 +149,10 @@ fn send(
         let data = data?;
         hasher.update(&data);
         if remaining == 0 && !check.matches(&hasher.finish()) {
-            tracing::error!(shard = %group.id(), "the content of a message for pick-up does not match its checksum, and is not shown");
+            tracing::error!(
+                shard = %group.id(),
+                "the content of a message for pick-up does not match its checksum, and is not shown"
+            );
             return Err(Status::data_loss("the content does not match its checksum"));
         }
         if emit(Frame::Piece(v1::BodyPiece { data })).is_err() {

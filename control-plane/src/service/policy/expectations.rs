@@ -7,8 +7,8 @@ use sealane_wire::v1::{self, document::Kind};
 use std::collections::HashSet;
 use tonic::Status;
 
-/// Returns the warnings about cases that fail already, or refuses the change that applies `documents` and removes those with
-/// the keys in `remove`.
+/// Returns the warnings about cases that fail already, or refuses the change that applies `documents` and removes those
+/// with the keys in `remove`.
 pub(super) fn check(
     current: &PolicyRevision,
     documents: &[v1::Document],

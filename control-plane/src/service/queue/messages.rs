@@ -43,7 +43,8 @@ pub(super) fn id(field: &str, text: &str) -> Result<MessageId, Status> {
 /// Returns the error for a scan that has taken [`LIMITED_SCAN_MS`].
 pub(super) fn queue_too_long() -> Status {
     Status::resource_exhausted(
-        "the queue is too long to be searched for a role with limits, or counted by submitter: look a message up by its id, or use an identity without limits",
+        "the queue is too long to be searched for a role with limits, or counted by submitter: \
+         look a message up by its id, or use an identity without limits",
     )
 }
 

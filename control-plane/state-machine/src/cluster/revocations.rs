@@ -26,7 +26,8 @@ pub enum ChangeError {
     Malformed,
     /// The list has reached its bound.
     #[error(
-        "at most {MAX_REVOCATIONS} identities can be revoked: remove those whose certificates have expired with sealane pki unrevoke"
+        "at most {MAX_REVOCATIONS} identities can be revoked: remove those whose certificates have expired with \
+         sealane pki unrevoke"
     )]
     Full,
     /// The identity to reinstate has no revocation.

@@ -84,7 +84,8 @@ pub(crate) fn restore(t: &mut impl WriteTables, owners: Vec<v1::PolicyOwner>) ->
 pub enum Objection {
     /// The document comes from a RelayPolicy.
     #[error(
-        "{key} belongs to the RelayPolicy {owner}, and the operator would undo this change. Make it there: kubectl edit relaypolicy {owner}. If the operator is gone, try again in {LEASE_MINUTES} minutes"
+        "{key} belongs to the RelayPolicy {owner}, and the operator would undo this change. \
+         Make it there: kubectl edit relaypolicy {owner}. If the operator is gone, try again in {LEASE_MINUTES} minutes"
     )]
     Owned {
         /// The document, as "Kind/name".
@@ -94,7 +95,9 @@ pub enum Objection {
     },
     /// The RelayPolicies are the whole policy, and none has the document.
     #[error(
-        "the operator would remove {key}, because the whole policy comes from RelayPolicies ({owners}). Add it to one, or set spec.policyOwnership of the RelayCluster to Shared. If the operator is gone, try again in {LEASE_MINUTES} minutes"
+        "the operator would remove {key}, because the whole policy comes from RelayPolicies ({owners}). \
+         Add it to one, or set spec.policyOwnership of the RelayCluster to Shared. \
+         If the operator is gone, try again in {LEASE_MINUTES} minutes"
     )]
     Unlisted {
         /// The document, as "Kind/name".

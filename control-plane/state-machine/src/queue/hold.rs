@@ -7,6 +7,7 @@ use crate::{
     tables::{Table, TableError, WriteTables},
 };
 use sealane_records::v1::{self, command_reply::Result as Answer, decision::Kind, recipient_record::State};
+use sealane_types::MessageId;
 
 /// Calls `change` on each listed message that exists, stores it, and tells the dispatcher to reload
 /// it. Returns the ids of these messages, each with the epoch that `change` returns: that of a lease
@@ -14,7 +15,7 @@ use sealane_records::v1::{self, command_reply::Result as Answer, decision::Kind,
 fn each<T: WriteTables>(
     s: &mut ApplyContext<'_, T>,
     ids: Vec<bytes::Bytes>,
-    change: impl Fn(&mut ApplyContext<'_, T>, sealane_types::MessageId, &mut v1::MessageRecord) -> Result<u64, TableError>,
+    change: impl Fn(&mut ApplyContext<'_, T>, MessageId, &mut v1::MessageRecord) -> Result<u64, TableError>,
 ) -> Result<Vec<v1::LeaseRef>, TableError> {
     let mut done = Vec::new();
     for raw in ids {
@@ -35,14 +36,14 @@ pub(crate) fn counted(accepted: Vec<v1::LeaseRef>) -> Answer {
 }
 
 pub(crate) fn names(done: &[v1::LeaseRef]) -> String {
-    let ids = done.iter().filter_map(|l| sealane_types::MessageId::from_slice(&l.id).ok());
+    let ids = done.iter().filter_map(|l| MessageId::from_slice(&l.id).ok());
     ids.map(|id| id.to_string()).collect::<Vec<_>>().join(" ")
 }
 
 /// Calls `change` on every recipient of a message.
 fn recipients_of<T: WriteTables>(
     s: &mut ApplyContext<'_, T>,
-    id: sealane_types::MessageId,
+    id: MessageId,
     m: &v1::MessageRecord,
     change: impl Fn(&mut v1::RecipientRecord),
 ) -> Result<(), TableError> {
@@ -57,7 +58,7 @@ fn recipients_of<T: WriteTables>(
 /// Returns the epoch of a lease on the message, or 0 if there is none.
 fn lease_epoch<T: WriteTables>(
     s: &ApplyContext<'_, T>,
-    id: sealane_types::MessageId,
+    id: MessageId,
     m: &v1::MessageRecord,
 ) -> Result<u64, TableError> {
     let all = recipients(s.tables, id, recipient_count(m))?;

@@ -189,7 +189,11 @@ proptest! {
                 }
                 _ => {}
             }
-            let got: Vec<u64> = g.read_entries(first, next, usize::MAX).unwrap().iter().map(|e| e.position.index).collect();
+            let got: Vec<u64> = g.read_entries(first, next, usize::MAX)
+                .unwrap()
+                .iter()
+                .map(|e| e.position.index)
+                .collect();
             prop_assert_eq!(got, (first..next).collect::<Vec<_>>());
             let state = g.log_state().unwrap();
             prop_assert_eq!(state.purged.map_or(0, |p| p.index) + 1, first);

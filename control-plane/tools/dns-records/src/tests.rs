@@ -120,11 +120,12 @@ fn records_under(yaml: &str, hosts: &[Host]) -> Vec<Record> {
 
 #[test]
 fn spf_allows_every_egress_address_and_a_named_one_gets_its_address_and_ptr_records() {
-    let yaml = "kind: Destination\nname: '*'\negress: { address: 192.0.2.9, hostname: out.example.org, \
-                warmUp: { begins: 2030-01-01, perDay: [5], otherwise: { address: 192.0.2.5 } } }\n---\n\
-                kind: Destination\nname: a.example\negress: { proxy: '10.0.0.5:1080', hostname: nat.example.org }\n---\n\
+    let yaml = "kind: Destination\nname: '*'\negress: { address: 192.0.2.9, hostname: out.example.org, warmUp: { \
+                begins: 2030-01-01, perDay: [5], otherwise: { address: 192.0.2.5 } } }\n---\nkind: Destination\n\
+                name: a.example\negress: { proxy: '10.0.0.5:1080', hostname: nat.example.org }\n---\n\
                 kind: Destination\nname: b.example\negress: { address: 203.0.113.1, hostname: mx.example.org }\n---\n\
-                kind: Submitter\nname: shop\nnetworks: 10.0.0.1\nsenders: '@example.org'\negress: { address: '2001:db8::7' }\n";
+                kind: Submitter\nname: shop\nnetworks: 10.0.0.1\nsenders: '@example.org'\n\
+                egress: { address: '2001:db8::7' }\n";
     let mut all = records_under(yaml, &[host(&["203.0.113.1"])]);
     all.retain(|r| matches!(r.purpose, Purpose::Spf | Purpose::Address | Purpose::Reverse));
     assert_eq!(
@@ -132,7 +133,8 @@ fn spf_allows_every_egress_address_and_a_named_one_gets_its_address_and_ptr_reco
         [
             "mx.example.org. A 203.0.113.1",
             "1.113.0.203.in-addr.arpa. PTR mx.example.org.",
-            "example.org. TXT \"v=spf1 ip4:192.0.2.5 ip4:192.0.2.9 ip4:203.0.113.1 ip6:2001:db8::7 a:mx.example.org a:nat.example.org -all\"",
+            "example.org. TXT \"v=spf1 ip4:192.0.2.5 ip4:192.0.2.9 ip4:203.0.113.1 ip6:2001:db8::7 a:mx.example.org \
+             a:nat.example.org -all\"",
             "out.example.org. A 192.0.2.9",
             "9.2.0.192.in-addr.arpa. PTR out.example.org.",
             "nat.example.org. A your public address",

@@ -11,7 +11,8 @@ const MAX_PAGES: usize = 25;
 /// The maximum size of a page, in bytes. Its records include the answers.
 const MAX_PAGE_BYTES: usize = 64 << 20;
 const SUBJECT: &str = "certified mail";
-const HELP: &str = "set pickup.url on the relay nodes, or apply a Content document with the recipients' CAs or keys and otherwise: tag, as in docs/certified.md";
+const HELP: &str = "set pickup.url on the relay nodes, or apply a Content document with the recipients' CAs or keys \
+                    and otherwise: tag, as in docs/certified.md";
 
 /// Returns at most one warning. A cluster that does not use certified delivery gets none.
 pub(super) async fn check(cluster: &Cluster, policy: &v1::PolicySet) -> Option<Finding> {
@@ -60,7 +61,8 @@ fn evaluate(policy: &v1::PolicySet, open: &[Offer], uses_pickup: bool) -> Option
         let is_untrusted = |offer: &&Offer| !snapshot.trusts_signatures(&offer.to, &offer.from);
         if let Some(Offer { to, from, .. }) = open.iter().find(is_untrusted) {
             let text = format!(
-                "{to} cannot accept the offer from {from} by a signed reply: no Content document trusts a signature on such mail"
+                "{to} cannot accept the offer from {from} by a signed reply: \
+                 no Content document trusts a signature on such mail"
             );
             return Some(warn(SUBJECT, text, HELP));
         }
@@ -72,7 +74,8 @@ fn evaluate(policy: &v1::PolicySet, open: &[Offer], uses_pickup: bool) -> Option
         _ => None,
     })?;
     let text = format!(
-        "Flow/{flow} asks for certified delivery, but no signed reply can count: no Content document trusts any signature"
+        "Flow/{flow} asks for certified delivery, but no signed reply can count: \
+         no Content document trusts any signature"
     );
     (!uses_pickup && !kinds().any(has_trust)).then(|| warn(SUBJECT, text, HELP))
 }
@@ -108,7 +111,8 @@ mod tests {
     fn only_certified_mail_without_trusted_signatures_gets_a_warning() {
         let flow = "kind: Flow\nname: f\nrules: [{ name: all, certified: true }]\n";
         let content = format!(
-            "kind: Content\nname: b\nfrom: '@b.example'\nsigned: openpgp\notherwise: tag\ntrust:\n  openpgpKeys: |\n    {}\n",
+            "kind: Content\nname: b\nfrom: '@b.example'\nsigned: openpgp\notherwise: tag\n\
+             trust:\n  openpgpKeys: |\n    {}\n",
             KEYS.replace('\n', "\n    ")
         );
         let text = |policy: &v1::PolicySet, open: &[Offer]| evaluate(policy, open, false).map(|f| f.text);

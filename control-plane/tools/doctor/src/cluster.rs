@@ -190,7 +190,8 @@ fn evaluate(view: &ClusterView, nodes: &[v1::NodeInfo], reports: &PeerReports, n
             down.count().max(view.causes.len()) * 2 < group.voters.len()
         };
         let help = if stuck.iter().all(is_majority_up) {
-            "most of their nodes are running, so they are electing a leader or answer too slowly. If this lasts, check the load, disks and network of those machines"
+            "most of their nodes are running, so they are electing a leader or answer too slowly. \
+             If this lasts, check the load, disks and network of those machines"
         } else {
             "start the nodes that are down: mail in these groups is not delivered until they have a quorum"
         };

@@ -130,7 +130,8 @@ fn evaluate(summary: &Summary) -> Vec<Finding> {
     }
     let warning = |source: &Source| {
         let text = format!(
-            "mail of {} from our address {} failed in the last {DAYS} days (messages: {}; SPF: {}; DKIM: {}), according to {}",
+            "mail of {} from our address {} failed in the last {DAYS} days (messages: {}; SPF: {}; \
+             DKIM: {}), according to {}",
             source.domain,
             source.label(),
             Count(source.messages),

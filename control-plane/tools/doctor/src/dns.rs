@@ -204,7 +204,8 @@ fn evaluate_domain(domain: &Domain, hostname: Option<&str>) -> Vec<Finding> {
             (true, false) => fail(
                 subject,
                 format!("its MX record leads to {host}, and the policy has no route: its mail is bounced (5.4.6)"),
-                "name your mailbox server as `route` of the Domain document. If it has only aliases, add one for postmaster",
+                "name your mailbox server as `route` of the Domain document. \
+                 If it has only aliases, add one for postmaster",
             ),
             (false, _) => {
                 let found = match domain.exchanges.join(", ") {

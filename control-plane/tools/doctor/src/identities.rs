@@ -27,7 +27,8 @@ pub(super) fn check(
 fn finding(name: &str, expires_ms: u64, now_ms: u64) -> Option<Finding> {
     let subject = format!("identity of {name}");
     let at = date(expires_ms);
-    let help = "issue a new one with sealane pki issue --force, and put it on that machine. The process loads it without a restart";
+    let help = "issue a new one with sealane pki issue --force, and put it on that machine. \
+                The process loads it without a restart";
     let Some(left_ms) = expires_ms.checked_sub(now_ms) else {
         let text = format!("its certificate or CA expired at {at}, so it can open no new connection");
         return Some(fail(&subject, text, help));

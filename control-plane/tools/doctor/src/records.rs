@@ -50,7 +50,8 @@ fn finding(comparison: &Comparison) -> Finding {
         }
         (Verdict::Missing, _) => warn(subject, format!("has no {what} record"), publish),
         (Verdict::Differs, Purpose::Dane) => {
-            let text = "no TLSA record names the relays' key: unless one names their certificate or CA, senders that check DANE defer all mail";
+            let text = "no TLSA record names the relays' key: unless one names their certificate or CA, \
+                        senders that check DANE defer all mail";
             warn(subject, text, publish)
         }
         (Verdict::Differs, _) => {

@@ -34,7 +34,8 @@ fn evaluate(state: &v1::WebhookState, now_ms: u64) -> Vec<Finding> {
     }
     let help = |problem: &Problem| match problem {
         Problem::Failing { .. } => format!(
-            "repair the endpoint, and try it: sealane webhook test {}. Events are retried for three days, and mail is not delayed",
+            "repair the endpoint, and try it: sealane webhook test {}. \
+             Events are retried for three days, and mail is not delayed",
             state.name
         ),
         Problem::Behind { .. } => "make the endpoint answer faster, or send it less with `events`".to_owned(),

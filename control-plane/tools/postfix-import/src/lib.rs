@@ -80,7 +80,8 @@ pub enum ImportError {
     InvalidPolicy(String),
 }
 
-/// Translates the configuration whose `main.cf` is in `directory`. With a `log`, the findings name the peers without TLS.
+/// Translates the configuration whose `main.cf` is in `directory`. With a `log`, the findings name the peers without
+/// TLS.
 pub fn import(
     directory: &str,
     read: &ReadFile<'_>,

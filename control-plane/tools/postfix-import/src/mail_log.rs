@@ -124,7 +124,8 @@ impl MailLog {
         let note = if main.offers_starttls {
             "It used no TLS, so its mail would be refused. Switch STARTTLS on in it."
         } else {
-            "Postfix offers it no STARTTLS. Set smtpd_tls_security_level = may with a certificate, and import a later log."
+            "Postfix offers it no STARTTLS. \
+             Set smtpd_tls_security_level = may with a certificate, and import a later log."
         };
         for (client, sum) in own {
             add(Outcome::NotPossible, &format!("client {client}, messages: {}", sum.messages), note);
@@ -135,8 +136,8 @@ impl MailLog {
             add(Outcome::Differs, &format!("client {client}, messages: {}", sum.messages), &note);
         }
         if !self.deliveries.is_empty() && self.hops_with_tls.is_empty() && !main.logs_outgoing_tls {
-            let note = "The log does not show their TLS. Set smtp_tls_loglevel = 1, and smtp_tls_security_level to may or \
-                        higher, and import a later log.";
+            let note = "The log does not show their TLS. Set smtp_tls_loglevel = 1, \
+                        and smtp_tls_security_level to may or higher, and import a later log.";
             add(Outcome::NotPossible, "next hops", note);
             return all;
         }

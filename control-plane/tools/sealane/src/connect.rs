@@ -43,8 +43,8 @@ impl Connection {
         }
         if self.control.is_empty() {
             bail!(
-                "--control is missing: give control-plane addresses, set SEALANE_CONTROL or choose a context (sealane context \
-                 --help)"
+                "--control is missing: give control-plane addresses, \
+                 set SEALANE_CONTROL or choose a context (sealane context --help)"
             );
         }
         let identity = self.identity()?;

@@ -9,7 +9,13 @@ fn at(time: &str) -> String {
 /// Returns a Job that was created at 03:00. `end` is its final condition: type, reason and time.
 fn job(name: &str, end: Option<(&str, &str, &str)>) -> Job {
     let conditions = end.map(|(type_, reason, time)| {
-        json!([{"type": type_, "status": "True", "reason": reason, "message": "of the Job", "lastTransitionTime": at(time)}])
+        json!([{
+            "type": type_,
+            "status": "True",
+            "reason": reason,
+            "message": "of the Job",
+            "lastTransitionTime": at(time),
+        }])
     });
     let metadata = json!({"name": name, "uid": name, "creationTimestamp": at("03:00")});
     serde_json::from_value(json!({"metadata": metadata, "status": {"conditions": conditions}})).unwrap()

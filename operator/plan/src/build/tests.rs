@@ -16,7 +16,12 @@ fn resource(spec: &Value) -> RelayCluster {
     serde_json::from_value(json!({
         "apiVersion": "sealane.io/v1alpha1",
         "kind": "RelayCluster",
-        "metadata": {"name": "mail", "namespace": "mail-system", "uid": "0b7c9f8e-1111-2222-3333-444455556666", "generation": 1},
+        "metadata": {
+            "name": "mail",
+            "namespace": "mail-system",
+            "uid": "0b7c9f8e-1111-2222-3333-444455556666",
+            "generation": 1,
+        },
         "spec": spec,
     }))
     .unwrap()

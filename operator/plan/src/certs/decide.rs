@@ -31,7 +31,9 @@ pub fn decide(f: &CertInput) -> CertPlan {
     let lost = f.issuer == Issuer::Operator && f.authority.signing.is_none() && uses_any(f);
     let state = if lost {
         CertState::Problem(
-            "the CA's key is lost, because its Secret was deleted or damaged. A new CA is being introduced beside the old one; new control-plane nodes get no certificate until it is trusted everywhere".to_owned(),
+            "the CA's key is lost, because its Secret was deleted or damaged. A new CA is being introduced beside the \
+             old one; new control-plane nodes get no certificate until it is trusted everywhere"
+                .to_owned(),
         )
     } else if !missing.is_empty() {
         CertState::Missing(missing.join("; "))
@@ -215,7 +217,8 @@ fn copied(f: &CertInput, trusted: &[Trust], i: &IdentityFacts) -> LeafDecision {
         }
         Some(l) => match &l.issuer {
             None => LeafDecision::Wait(format!(
-                "ca.crt of the Secret {secret} is not the CA that signed its certificate: the issuer must put its signing CA there"
+                "ca.crt of the Secret {secret} is not the CA that signed its certificate: \
+                 the issuer must put its signing CA there"
             )),
             Some(ca) if is_usable(f, trusted, ca) => {
                 LeafDecision::Make(CertAction::Copy { workload: i.workload.clone() })

@@ -4,7 +4,8 @@ use super::{DesiredCondition, wanted};
 use sealane_crd::{condition, reason};
 use sealane_records::v1::{self, zone_spread::State};
 
-const LABEL_ADVICE: &str = "A pod gets the label topology.kubernetes.io/zone from its Node when it is scheduled, since Kubernetes 1.35: label the Nodes, then delete the pods one at a time";
+const LABEL_ADVICE: &str = "A pod gets the label topology.kubernetes.io/zone from its Node when it is scheduled, \
+                            since Kubernetes 1.35: label the Nodes, then delete the pods one at a time";
 
 /// Returns the condition ZoneRedundant for the control plane's list of `nodes`, which is `None` if
 /// no node answers.

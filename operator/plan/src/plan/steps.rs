@@ -105,7 +105,8 @@ fn wait_for_pod_changes(v: &View<'_>, set: &StatefulSetFacts) -> Option<Decision
         return Some(Decision::wait(
             reason::STEPPING,
             format!(
-                "{name} is terminating. If its machine is gone for good, delete the Node, or the pod with --force --grace-period=0"
+                "{name} is terminating. If its machine is gone for good, delete the Node, \
+                 or the pod with --force --grace-period=0"
             ),
         ));
     }
@@ -162,7 +163,8 @@ fn control_plane_unreachable(v: &View<'_>, set: &StatefulSetFacts) -> Decision {
     if v.o.bootstrapped {
         return Decision::wait(
             reason::UNREACHABLE,
-            "no control-plane node answers, so the operator makes no changes. Check that the pods are running, and that the operator can connect to port 7000",
+            "no control-plane node answers, so the operator makes no changes. \
+             Check that the pods are running, and that the operator can connect to port 7000",
         );
     }
     // The cluster never came up and the template has changed since, perhaps to fix that. Restart a
@@ -187,7 +189,9 @@ fn foreign_cluster(v: &View<'_>, _: &StatefulSetFacts) -> Option<Decision> {
         Decision::stuck(
             reason::OTHER_CLUSTER,
             format!(
-                "the control plane has the cluster id {found}, but status.clusterId is {known}, so the operator makes no changes. If the old cluster is lost, create a RelayCluster with another name and restore a backup into it"
+                "the control plane has the cluster id {found}, but status.clusterId is {known}, so the operator makes \
+                 no changes. If the old cluster is lost, create a RelayCluster with another name and \
+                 restore a backup into it"
             ),
         )
     })
@@ -365,7 +369,8 @@ fn blocked_by_volume(v: &View<'_>, volume: &str) -> Decision {
     Decision::stuck(
         reason::VOLUME_IN_THE_WAY,
         format!(
-            "the PersistentVolumeClaim {volume} belongs to a removed member, and was kept (controlPlane.onScaleDown: Retain). No node can join with it. Delete it to let a new node start"
+            "the PersistentVolumeClaim {volume} belongs to a removed member, and was kept (controlPlane.onScaleDown: \
+             Retain). No node can join with it. Delete it to let a new node start"
         ),
     )
 }
@@ -381,7 +386,10 @@ fn remove(v: &View<'_>, _: &StatefulSetFacts) -> Option<Decision> {
         (active < replication_factor).then(|| {
             Decision::wait(
                 reason::WAITING,
-                format!("{what} is postponed: {active} active nodes would be left for a replication factor of {replication_factor}"),
+                format!(
+                    "{what} is postponed: {active} active nodes would be left for a replication factor of \
+                     {replication_factor}"
+                ),
             )
         })
     };
@@ -405,7 +413,8 @@ fn remove(v: &View<'_>, _: &StatefulSetFacts) -> Option<Decision> {
         MemberState::Unknown => Some(Decision::stuck(
             reason::MEMBER_LOST,
             format!(
-                "{what} is postponed: the control plane reports a member state that this operator does not know. Upgrade the operator"
+                "{what} is postponed: the control plane reports a member state that this operator does not know. \
+                 Upgrade the operator"
             ),
         )),
     }

@@ -235,7 +235,8 @@ impl<'a> View<'a> {
             self.groups().iter().filter(|g| g.leader.is_none() || !g.quorum).map(|g| g.group.to_string()).collect();
         if !without_leader.is_empty() || self.groups().is_empty() {
             return Quorum::Lost(format!(
-                "groups {} have no leader with a quorum. Their mail stays queued until a majority of their voters is available",
+                "groups {} have no leader with a quorum. \
+                 Their mail stays queued until a majority of their voters is available",
                 without_leader.join(", ")
             ));
         }
@@ -269,12 +270,15 @@ impl<'a> View<'a> {
         let copies = cluster.replication_factor;
         let message = if shards != 0 && shards != wanted.shards {
             format!(
-                "spec.controlPlane.shards is {}, but the cluster on these volumes was bootstrapped with {shards}, which cannot be changed. Delete the RelayCluster (its volumes are kept) and create it again with shards: {shards}",
+                "spec.controlPlane.shards is {}, but the cluster on these volumes was bootstrapped with {shards}, \
+                 which cannot be changed. Delete the RelayCluster (its volumes are kept) and create it again \
+                 with shards: {shards}",
                 wanted.shards
             )
         } else if copies > wanted.replication_factor {
             format!(
-                "spec.controlPlane.copies is {}, but the cluster on these volumes has {copies}, and the replication factor cannot be lowered. Set copies: {copies}",
+                "spec.controlPlane.copies is {}, but the cluster on these volumes has {copies}, \
+                 and the replication factor cannot be lowered. Set copies: {copies}",
                 wanted.replication_factor
             )
         } else {
@@ -294,7 +298,9 @@ impl<'a> View<'a> {
                 all.push(Problem {
                     reason: reason::MEMBER_LOST,
                     message: format!(
-                        "{name} (id {}) was declared lost, and its replicas have not been replaced. If its volume cannot be recovered, delete the PersistentVolumeClaim {volume} and the pod {name}. The node then joins with an empty volume and takes over the replicas",
+                        "{name} (id {}) was declared lost, and its replicas have not been replaced. If its volume \
+                         cannot be recovered, delete the PersistentVolumeClaim {volume} and the pod {name}. \
+                         The node then joins with an empty volume and takes over the replicas",
                         m.id
                     ),
                 });
@@ -318,14 +324,16 @@ impl<'a> View<'a> {
             let name = self.name(*n);
             let volume = self.o.names.volume(*n);
             let then = if self.has_single_replicas() {
-                "It holds the only replica of some mail, so keep the pod running, and back up now (`sealane backup create`)"
+                "It holds the only replica of some mail, so keep the pod running, \
+                 and back up now (`sealane backup create`)"
             } else {
                 "Delete the pod when all others are ready, and its replicas will be rebuilt from them"
             };
             all.push(Problem {
                 reason: reason::VOLUME_IN_THE_WAY,
                 message: format!(
-                    "the PersistentVolumeClaim {volume} is marked for deletion, and will be removed when {name} terminates. {then}"
+                    "the PersistentVolumeClaim {volume} is marked for deletion, \
+                     and will be removed when {name} terminates. {then}"
                 ),
             });
         }
@@ -338,7 +346,8 @@ impl<'a> View<'a> {
             all.push(Problem {
                 reason: reason::VOLUME_IN_THE_WAY,
                 message: format!(
-                    "{name} has the volume of a removed member, and cannot join with it. Delete the PersistentVolumeClaim {volume} and the pod {name}. The node then joins with an empty volume"
+                    "{name} has the volume of a removed member, and cannot join with it. Delete the \
+                     PersistentVolumeClaim {volume} and the pod {name}. The node then joins with an empty volume"
                 ),
             });
         }
@@ -347,7 +356,8 @@ impl<'a> View<'a> {
             all.push(Problem {
                 reason: reason::MEMBER_LOST,
                 message: format!(
-                    "{} (id {}) is a member but not a pod of this RelayCluster, so the operator cannot check its health. Remove it with `sealane node remove {}`",
+                    "{} (id {}) is a member but not a pod of this RelayCluster, \
+                     so the operator cannot check its health. Remove it with `sealane node remove {}`",
                     m.name, m.id, m.name
                 ),
             });

@@ -8,7 +8,8 @@ pub(super) fn check_references(label: &str, document: &Value) -> Result<(), Stri
     for key in keys.into_iter().flatten() {
         if key.get("secret").is_some() {
             return Err(format!(
-                "{label}: apiKeys.secret: a RelayPolicy takes no secret, because anyone who can read the resource would see it. Name a Secret with secretSecretRef"
+                "{label}: apiKeys.secret: a RelayPolicy takes no secret, \
+                 because anyone who can read the resource would see it. Name a Secret with secretSecretRef"
             ));
         }
         if key.get("secretSecretRef").is_none() {

@@ -87,7 +87,8 @@ fn without_reason(d: &PolicyDocument, references: &[SecretKey], reason: &str) ->
     let path = path.filter(|path| is_written_in(d, path));
     let sources: Vec<String> = references.iter().map(|r| format!("key {:?} of Secret {:?}", r.key, r.name)).collect();
     format!(
-        "{}: {}is not valid. The reason is not shown, because it could quote {}. To see it, write the document with these values into a file, and run `sealane policy lint` on that",
+        "{}: {}is not valid. The reason is not shown, because it could quote {}. \
+         To see it, write the document with these values into a file, and run `sealane policy lint` on that",
         label_of(d),
         path.map_or_else(String::new, |path| format!("{path}: ")),
         sources.join(" or "),

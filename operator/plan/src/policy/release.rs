@@ -77,7 +77,9 @@ impl Inventory {
             }
         })?;
         Some(format!(
-            "the Helm release {} has not written the RelayPolicy {entry} yet, so the current policy stays in force. If Helm has failed, upgrade again or roll back. If the release's chart has no ConfigMap {}, delete that ConfigMap",
+            "the Helm release {} has not written the RelayPolicy {entry} yet, so the current policy stays in force. \
+             If Helm has failed, upgrade again or roll back. \
+             If the release's chart has no ConfigMap {}, delete that ConfigMap",
             self.release, self.name
         ))
     }

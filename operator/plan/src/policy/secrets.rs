@@ -56,7 +56,8 @@ pub(super) fn fill_in(
     };
     if fields.contains_key(name) {
         return Err(format!(
-            "{label}: {path}.{name}: a RelayPolicy takes no {name}, because anyone who can read the resource would see it. Name a Secret with {name}{SUFFIX}"
+            "{label}: {path}.{name}: a RelayPolicy takes no {name}, \
+             because anyone who can read the resource would see it. Name a Secret with {name}{SUFFIX}"
         ));
     }
     let key = format!("{name}{SUFFIX}");
@@ -104,7 +105,8 @@ pub(super) fn resolve_references(
         Value::String(text) if text.contains("PRIVATE KEY") => {
             let field = path_prefix.trim_end_matches('.');
             Err(format!(
-                "{label}: {field}: a RelayPolicy takes no private key, because anyone who can read the resource would see it. Put it in a Secret and name that with {field}SecretRef"
+                "{label}: {field}: a RelayPolicy takes no private key, because anyone who can read the resource would \
+                 see it. Put it in a Secret and name that with {field}SecretRef"
             ))
         }
         other => Ok(other),

@@ -5,8 +5,8 @@ use serde_json::json;
 /// Maximum number of warnings in a status.
 const MAX_WARNINGS: usize = 20;
 
-/// Returns the warnings about the documents of `policy`. `hints` are those about the merged policy, each of which begins with the
-/// key of its document.
+/// Returns the warnings about the documents of `policy`. `hints` are those about the merged policy, each of which
+/// begins with the key of its document.
 pub(super) fn of(policy: &PolicyInput, hints: &[String]) -> Vec<String> {
     let mut all = Vec::new();
     for document in &policy.spec.documents {

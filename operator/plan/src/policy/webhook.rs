@@ -15,7 +15,8 @@ pub(super) fn check(label: &str, d: &PolicyDocument) -> Result<(), String> {
     let url = d.rest.get("url").and_then(Value::as_str);
     if url.is_some_and(|url| url.contains('@')) {
         return Err(format!(
-            "{label}: url: a RelayPolicy takes no password, because anyone who can read the resource would see it. Put the URL in a Secret and name that with urlSecretRef"
+            "{label}: url: a RelayPolicy takes no password, because anyone who can read the resource would see it. \
+             Put the URL in a Secret and name that with urlSecretRef"
         ));
     }
     Ok(())

@@ -31,7 +31,8 @@ mod tests {
     fn only_a_calendar_with_a_method_is_an_invitation() {
         let with = |part: &str| {
             format!(
-                "Content-Type: multipart/alternative; boundary=b\r\n\r\n--b\r\n\r\nHi\r\n--b\r\nContent-Type: {part}\r\n\r\nx\r\n--b--\r\n"
+                "Content-Type: multipart/alternative; boundary=b\r\n\r\n--b\r\n\r\nHi\r\n--b\r\n\
+                 Content-Type: {part}\r\n\r\nx\r\n--b--\r\n"
             )
         };
         assert!(is_invitation(with("text/calendar; charset=\"utf-8\"; method=REQUEST").as_bytes()));

@@ -251,7 +251,8 @@ mod tests {
 
     #[test]
     fn parts_are_the_bytes_between_the_delimiters() {
-        let text = b"Content-Type: multipart/mixed; boundary=\"a b\"\r\n\r\nfront\r\n--a b \r\nA: b\r\n\r\nx\r\n\r\n--a bc\r\n--a b\r\n--a b\r\n\r\nlast\r\n--a b--\r\nbehind";
+        let text = b"Content-Type: multipart/mixed; boundary=\"a b\"\r\n\r\nfront\r\n--a b \r\nA: b\r\n\r\nx\r\n\r\n\
+                     --a bc\r\n--a b\r\n--a b\r\n\r\nlast\r\n--a b--\r\nbehind";
         let entity = Entity::parse(text);
         let boundary = entity.content_type().unwrap();
         let parts = entity.parts(boundary.parameter("boundary").unwrap());

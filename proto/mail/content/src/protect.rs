@@ -212,7 +212,8 @@ impl Split {
 }
 
 impl Split {
-    /// Returns the message with the content and a signature as the two parts of `multipart/signed` (RFC 1847 section 2.1).
+    /// Returns the message with the content and a signature as the two parts of `multipart/signed` (RFC 1847 section
+    /// 2.1).
     fn with_signature(self, protocol: &str, file: &str, digest: &str, signature: &[u8]) -> Vec<u8> {
         let Split { mut message, content } = self;
         // The content cannot contain its own digest, so this boundary is unique.
@@ -220,8 +221,8 @@ impl Split {
         let boundary = format!("=_{}", HEXLOWER.encode(&of_content.as_ref()[..20]));
         message.reserve(content.len() + signature.len() + 1024);
         let head = format!(
-            "Content-Type: multipart/signed; protocol=\"{protocol}\";\r\n\tmicalg={digest}; boundary=\"{boundary}\"\r\n\r\n\
-             --{boundary}\r\n"
+            "Content-Type: multipart/signed; protocol=\"{protocol}\";\r\n\
+             \tmicalg={digest}; boundary=\"{boundary}\"\r\n\r\n--{boundary}\r\n"
         );
         message.extend_from_slice(head.as_bytes());
         message.extend_from_slice(&content);

@@ -107,7 +107,8 @@ impl Crl {
     pub(crate) fn parse(der: &[u8]) -> Result<Self, String> {
         let (_, parsed) = CertificateRevocationList::from_der(der).map_err(|_| DAMAGED)?;
         if parsed.version() != Some(X509Version::V2) {
-            let why = "it is of version 1, and RFC 5280 asks for version 2: have it issued with a CRL number (`crlnumber` in the configuration of `openssl ca`)";
+            let why = "it is of version 1, and RFC 5280 asks for version 2: \
+                       have it issued with a CRL number (`crlnumber` in the configuration of `openssl ca`)";
             return Err(why.to_owned());
         }
         let mut key_id = None;
@@ -195,9 +196,8 @@ impl Scope {
                 0x82 => scope.only_issuers = field.is_true(),
                 0x83 => scope.only_reasons = Some(field.content.to_vec()),
                 0x84 | 0x85 if field.is_true() => {
-                    return Err(
-                        "it is an indirect CRL, or one of attribute certificates: give the list that the issuer signs for its own certificates",
-                    );
+                    return Err("it is an indirect CRL, or one of attribute certificates: \
+                                give the list that the issuer signs for its own certificates");
                 }
                 _ => {}
             }

@@ -74,7 +74,8 @@ fn verdicts(signers: &[Signer], message: &[u8]) -> String {
 const MESSAGES: [&str; 5] = [
     "From: Ann <ann@news.example>\r\nTo: bob@a.example\r\nSubject: x\r\n\r\nhello\r\n",
     "From: ann@news.example\r\nSubject: für  dich\r\n\r\nf\u{fc}r \t dich  \r\n\r\n.\r\n\r\n\r\n",
-    "Received: from a\r\n\tby b\r\nFrom: Ann\r\n <ann@news.example>\r\nSubject: a\r\n  long\r\n\tone \r\nTo: a@a.example,\r\n b@b.example\r\nReferences: <1>\r\nReferences: <2>\r\nMessage-ID: <3>\r\n\r\n a\r\n",
+    "Received: from a\r\n\tby b\r\nFrom: Ann\r\n <ann@news.example>\r\nSubject: a\r\n  long\r\n\tone \r\n\
+     To: a@a.example,\r\n b@b.example\r\nReferences: <1>\r\nReferences: <2>\r\nMessage-ID: <3>\r\n\r\n a\r\n",
     "From: ann@news.example\r\n\r\n",
     "From: ann@news.example\r\n\r\n\r\n \r\n\r\n",
 ];

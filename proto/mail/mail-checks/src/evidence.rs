@@ -199,9 +199,9 @@ fn limit_encoded_words(header: &mut [u8]) {
 mod tests {
     use super::*;
 
-    const SIGNED: &str = "DKIM-Signature: v=1; a=rsa-sha256; c=simple/simple; d=a.example; s=x; h=From; bh=AA==; b=AA==\r\n\
-        DKIM-Signature: v=1; a=ed25519-sha256; c=relaxed/relaxed; d=a.example; s=x; h=From; bh=AA==; b=AA==\r\n\
-        From: a@a.example\r\n";
+    const SIGNED: &str = "DKIM-Signature: v=1; a=rsa-sha256; c=simple/simple; d=a.example; s=x; h=From; bh=AA==; \
+                          b=AA==\r\nDKIM-Signature: v=1; a=ed25519-sha256; c=relaxed/relaxed; d=a.example; s=x; \
+                          h=From; bh=AA==; b=AA==\r\nFrom: a@a.example\r\n";
 
     #[test]
     fn body_hashes_are_those_of_the_whole_message_however_it_is_cut() {

@@ -49,7 +49,8 @@ fn ids(value: &str) -> impl DoubleEndedIterator<Item = &str> {
     all.filter(|id| id.ends_with('>') && id.len() <= MAX_ID_BYTES && id.bytes().all(|b| b.is_ascii_graphic()))
 }
 
-/// Returns a claimed media type if it is that of a plain file. Mail programs would open any other as a part of the answer.
+/// Returns a claimed media type if it is that of a plain file. Mail programs would open any other as a part of the
+/// answer.
 fn file_type(claimed: &str) -> &str {
     let is_token = |text: &str| {
         (1..=127).contains(&text.len()) && text.bytes().all(|b| b.is_ascii_alphanumeric() || b".+-_".contains(&b))
@@ -92,8 +93,14 @@ impl PickupAnswer<'_> {
         }
         field(&mut out, "MIME-Version", "1.0");
         let note = language.pick(
-            format!("{recipient} wrote this answer on the pick-up page, with a code that was mailed to that address. If you reply to it, your reply is protected too."),
-            format!("{recipient} hat diese Antwort auf der Abrufseite geschrieben, mit einem Code, der an diese Adresse ging. Wenn Sie darauf antworten, wird auch Ihre Antwort geschützt."),
+            format!(
+                "{recipient} wrote this answer on the pick-up page, with a code that was mailed to that address. \
+                 If you reply to it, your reply is protected too."
+            ),
+            format!(
+                "{recipient} hat diese Antwort auf der Abrufseite geschrieben, mit einem Code, \
+                 der an diese Adresse ging. Wenn Sie darauf antworten, wird auch Ihre Antwort geschützt."
+            ),
         );
         let text = format!("[{note}]\n\n{}\n", self.text.trim_end());
         if self.attachments.is_empty() {

@@ -91,8 +91,14 @@ impl Receipt<'_> {
         );
         let mut mail = ComposedMail::new(style, &subject);
         mail.paragraph(&language.pick(
-            format!("{recipient} accepted your certified message. This receipt proves the acceptance, not the delivery that follows it."),
-            format!("{recipient} hat Ihre Nachricht angenommen. Diese Bestätigung belegt die Annahme, nicht die darauf folgende Zustellung."),
+            format!(
+                "{recipient} accepted your certified message. \
+                 This receipt proves the acceptance, not the delivery that follows it."
+            ),
+            format!(
+                "{recipient} hat Ihre Nachricht angenommen. \
+                 Diese Bestätigung belegt die Annahme, nicht die darauf folgende Zustellung."
+            ),
         ));
         mail.own_text(&style.texts.receipt);
         let sent = style.date(self.sent);

@@ -50,7 +50,11 @@ fn condition_hints(rule: &AccessRule, dialect: Dialect, policy: &PolicySnapshot)
     for list in &rule.lists {
         let never = list.answers.iter().filter(|text| text.parse().is_ok_and(|network| !can_be_answer(&network)));
         out.extend(never.map(|text| {
-            format!("lists: {}: answers: {text} never counts: a list answers from 127.0.0.0/8, and 127.255.255.0/24 means an error", list.zone)
+            format!(
+                "lists: {}: answers: {text} never counts: a list answers from 127.0.0.0/8, \
+                 and 127.255.255.0/24 means an error",
+                list.zone
+            )
         }));
     }
     let Ok(Some(condition)) = Condition::read(&rule.condition, dialect) else {

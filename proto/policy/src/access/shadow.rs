@@ -53,7 +53,8 @@ pub(super) fn hints(document: &str, policy: &PolicySnapshot) -> Vec<String> {
             && rule.is_for(ListenerRole::Mx)
         {
             out.push(format!(
-                "rules: {name}: from: {from}: mailing lists and forwarders bring mail of your own users back (RFC 2505 section 2.6.2)"
+                "rules: {name}: from: {from}: mailing lists and forwarders bring mail of your own users back \
+                 (RFC 2505 section 2.6.2)"
             ));
         }
     }

@@ -77,7 +77,8 @@ fn addressing(x: &v1::DomainDocument) -> Result<(), FieldError> {
     if has_catch_all && x.asks_next_hop {
         return err(
             "aliases",
-            "\"*\" does not go with recipients: ask, because it would get the mail of every mailbox: list the recipients",
+            "\"*\" does not go with recipients: ask, because it would get the mail of every \
+             mailbox: list the recipients",
         );
     }
     if !x.alias_of.is_empty() {

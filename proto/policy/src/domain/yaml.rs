@@ -203,7 +203,9 @@ fn recipients(given: Words, stored: impl Fn(&str) -> Result<String, String>) -> 
         Words::List(list) => match list.as_slice() {
             [] => "an empty list would accept nobody: leave it out for any".to_owned(),
             [Word(text)] if any(text) => {
-                "a list with any is the mailbox of that name and nobody else: write recipients: any, or, if it is meant, [any, postmaster]".to_owned()
+                "a list with any is the mailbox of that name and nobody else: write recipients: any, or, \
+                 if it is meant, [any, postmaster]"
+                    .to_owned()
             }
             many if many.iter().any(|w| w.0 == "*") => return Ok(Vec::new()),
             _ => return each("recipients", given, stored),

@@ -188,7 +188,8 @@ fn a_malformed_case_is_refused_with_its_number_and_field() {
 
 #[test]
 fn a_stated_fact_counts_without_a_rule_that_reads_it() {
-    let more = "kind: Domain\nname: b.example\ntrustedSealers: [list.example]\n---\nkind: Domain\nname: c.example\ndmarc: observe\n";
+    let more = "kind: Domain\nname: b.example\ntrustedSealers: [list.example]\n---\nkind: Domain\nname: c.example\n\
+                dmarc: observe\n";
     for (to, given, expect) in [
         ("b", "fromDomain: missing", "refused"),
         ("b", "dmarc: fail, dmarcPolicy: reject", "refused"),

@@ -184,7 +184,8 @@ impl PolicySnapshot {
                 Some(name) => (
                     field_of(name, "listener"),
                     Some(
-                        "on port 25 this submitter counts as any other server. Write listener: [submission, mx], or use port 587",
+                        "on port 25 this submitter counts as any other server. \
+                         Write listener: [submission, mx], or use port 587",
                     ),
                 ),
                 None => (source(key, "name"), Some("there is no such document")),

@@ -31,7 +31,8 @@ pub struct Given<'a> {
     pub owns_addresses: bool,
     /// Whether a key is published for recipients of whom the policy has none.
     pub has_published_key: Option<bool>,
-    /// Whether the message as its sender wrote it meets the Content rules. `false` means that it is neither signed nor encrypted.
+    /// Whether the message as its sender wrote it meets the Content rules. `false` means that it is neither signed nor
+    /// encrypted.
     pub meets_content_rules: Option<bool>,
     pub keys: Option<&'a dyn KeyLookup>,
 }
@@ -44,8 +45,8 @@ pub trait KeyLookup: fmt::Debug {
     /// Returns the keys of `document` that decrypt for a mailbox with these `names`.
     fn decrypting(&self, document: &ProtectionDocument, names: &[String]) -> crate::MailboxKeys;
 
-    /// Returns whether `document` signs for an author with these `names`, the most specific first. The error says why the key that
-    /// would sign cannot.
+    /// Returns whether `document` signs for an author with these `names`, the most specific first. The error says why
+    /// the key that would sign cannot.
     fn signs(&self, document: &ProtectionDocument, names: &[String]) -> Result<bool, String>;
 }
 
@@ -82,8 +83,8 @@ pub enum Fact {
     PublishedKey,
     /// Whether a Content rule accepts what the relay makes of the message.
     ContentRules,
-    /// What varies with the traffic, or only slows mail down: rates, greylisting, quotas, repetitions, suppression and the limits
-    /// of providers. The members behind a copy count as this too, unless the mail may be protected.
+    /// What varies with the traffic, or only slows mail down: rates, greylisting, quotas, repetitions, suppression and
+    /// the limits of providers. The members behind a copy count as this too, unless the mail may be protected.
     Traffic,
 }
 

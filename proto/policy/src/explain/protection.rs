@@ -1,4 +1,5 @@
-//! Describes the content protection that the planner gives each delivery of a submission, and whether there are keys for it.
+//! Describes the content protection that the planner gives each delivery of a submission, and whether there are keys
+//! for it.
 use super::{Explanation, Fact, Given, RecipientKeys, Refusal, source};
 use crate::{Draft, Encryption, FinalRecipient, Mail, Owed, PolicySnapshot, ProtectionPlan, ProtectionRule};
 use sealane_records::v1::{self, content_document::Protection as Format};
@@ -21,7 +22,8 @@ pub struct OwedProtection {
 #[derive(Debug, Default)]
 pub(super) struct Applied {
     pub(super) is_signed: bool,
-    /// Whether it is encrypted, in a format that their Content rules take. `None` if that depends on keys that are not known.
+    /// Whether it is encrypted, in a format that their Content rules take. `None` if that depends on keys that are not
+    /// known.
     pub(super) is_encrypted: Option<bool>,
 }
 
@@ -85,7 +87,8 @@ fn describe(
     let is_signed = match signing {
         Ok(false) if plan.is_signature_asked => {
             let text = format!(
-                "Protection of {signer}: the message has to be signed, and there is no key for its From address, or its submitter may not use that"
+                "Protection of {signer}: the message has to be signed, and there is no key for its From address, \
+                 or its submitter may not use that"
             );
             return Some(Err(Refusal::new(&Reply::new(550, (5, 7, 5), text), source(document, "sign"))));
         }

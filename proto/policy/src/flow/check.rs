@@ -87,7 +87,8 @@ fn rule(x: &v1::FlowRule) -> Result<(), FieldError> {
         return err("followAliases", "cannot be false with a route, which goes by the final mailbox");
     }
     if Action::all(x).next().is_none() {
-        let all = "copyTo, subjectPrefix, removeHeaders, addHeaders, hideClient, hold, reject, rewriteFrom, certified, encrypt, sign or route";
+        let all = "copyTo, subjectPrefix, removeHeaders, addHeaders, hideClient, hold, reject, rewriteFrom, \
+                   certified, encrypt, sign or route";
         return err("action", format!("is missing: write {all}"));
     }
     Action::all(x).try_for_each(action)

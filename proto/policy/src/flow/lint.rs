@@ -24,8 +24,8 @@ pub(crate) fn hints(document: &v1::FlowDocument, policy: &PolicySnapshot) -> Vec
         }
         if when.listener.is_empty() && when.via.is_empty() && !rule.rewrite_from.is_empty() && !rule.own_mail {
             hint(
-                "rewriteFrom: a rule without `listener` applies only to the mail of other servers, and would put your address \
-                 on it: add the line listener: submission, or listener: mx if that is meant"
+                "rewriteFrom: a rule without `listener` applies only to the mail of other servers, \
+                 and would put your address on it: add the line listener: submission, or listener: mx if that is meant"
                     .to_owned(),
             );
         }

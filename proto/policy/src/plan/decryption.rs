@@ -189,7 +189,8 @@ impl MailboxKeys {
 }
 
 impl PolicySnapshot {
-    /// Returns the document that decrypts for a `mailbox` that is `owed` encryption, unless a Content rule asks for that.
+    /// Returns the document that decrypts for a `mailbox` that is `owed` encryption, unless a Content rule asks for
+    /// that.
     pub fn decrypting_for(&self, mailbox: &Mailbox, owed: &Owed) -> Option<&ProtectionRule> {
         let domain = mailbox.domain().filter(|_| owed.encryption != Encryption::Never)?;
         let rule = self.protections().of(domain)?;

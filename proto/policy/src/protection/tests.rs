@@ -6,9 +6,10 @@ use sealane_records::v1;
 use sealane_records::v1::document::Kind;
 use sealane_types::Mailbox;
 
-const LAW: &str = "kind: Protection\nname: law.example\nsign:\n  smime:\n    certificate: '-----BEGIN CERTIFICATE-----'\n    \
-                   key: '-----BEGIN PRIVATE KEY----- secret'\nencrypt:\n  require: '@court.example'\n  prefer: '*'\n  \
-                   certificates: '-----BEGIN CERTIFICATE-----'\n";
+const LAW: &str = "kind: Protection\nname: law.example\n\
+                   sign:\n  smime:\n    certificate: '-----BEGIN CERTIFICATE-----'\n    key: '-----BEGIN PRIVATE \
+                   KEY----- secret'\nencrypt:\n  require: '@court.example'\n  prefer: '*'\n  certificates: \
+                   '-----BEGIN CERTIFICATE-----'\n";
 
 fn parsed(yaml: &str) -> Result<Vec<v1::Document>, String> {
     let documents = parse_yaml(yaml, "t", &mut || [7; 16]).map_err(|e| e.to_string())?;
@@ -111,7 +112,8 @@ fn the_strictest_encryption_setting_for_a_recipient_applies() {
 
 #[test]
 fn an_openpgp_key_is_hidden_and_kept_like_one_of_smime() {
-    let yaml = "kind: Protection\nname: law.example\nsign:\n  openpgp:\n    key: '-----BEGIN PGP PRIVATE KEY BLOCK----- secret'\n\
+    let yaml = "kind: Protection\nname: law.example\n\
+                sign:\n  openpgp:\n    key: '-----BEGIN PGP PRIVATE KEY BLOCK----- secret'\n\
                 encrypt:\n  require: '@court.example'\n  lookUp: true\ndecrypt: true\n";
     let stored = parsed(yaml).unwrap();
     let shown = to_yaml(&stored);

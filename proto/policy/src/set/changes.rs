@@ -326,7 +326,8 @@ mod tests {
         let with = |password: &str| format!("{submitter}password: {password}\n");
         let route = |password: &str| {
             format!(
-                "kind: Domain\nname: a.example\nroute: {{ host: b.example, login: {{ username: u, password: {password} }} }}\n"
+                "kind: Domain\nname: a.example\n\
+                 route: {{ host: b.example, login: {{ username: u, password: {password} }} }}\n"
             )
         };
         for (old, new, expected) in [

@@ -106,11 +106,12 @@ mod tests {
     #[test]
     fn only_likely_mistakes_get_a_warning() {
         let (documents, _) = crate::parse_with_passwords(
-            "kind: Domain\nname: a.example\nrecipients: [ann]\naliases: { x: [ann@a.example, bob@a.example, c@b.example] }\n---\n\
-             kind: Submitter\nname: all\nnetworks: [10.0.0.0/8]\nsenders: ['*']\n---\n\
-             kind: Submitter\nname: app\npassword: p\nsenders: ['*']\n---\n\
-             kind: Destination\nname: '*'\nroute: { host: b.example, login: { username: u, password: p } }\ntls: { level: encrypt }\n---\n\
-             kind: Destination\nname: c.example\nroute: { host: b.example, login: { username: u, password: p } }\ntls: { level: secure }\n",
+            "kind: Domain\nname: a.example\nrecipients: [ann]\n\
+             aliases: { x: [ann@a.example, bob@a.example, c@b.example] }\n---\nkind: Submitter\nname: all\n\
+             networks: [10.0.0.0/8]\nsenders: ['*']\n---\nkind: Submitter\nname: app\npassword: p\nsenders: ['*']\n\
+             ---\nkind: Destination\nname: '*'\nroute: { host: b.example, login: { username: u, password: p } }\n\
+             tls: { level: encrypt }\n---\nkind: Destination\nname: c.example\n\
+             route: { host: b.example, login: { username: u, password: p } }\ntls: { level: secure }\n",
             "t",
         )
         .unwrap();

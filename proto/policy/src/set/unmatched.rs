@@ -120,7 +120,8 @@ fn wildcard(entry: &str, purpose: Purpose) -> Option<String> {
             format!("{entry:?} stands only for this very name, because * is no wildcard here: write each name")
         }
         (_, false) => format!(
-            "{entry:?} matches only a mailbox of this very name, because * is no wildcard here: write each address, or {domain:?} for the whole domain"
+            "{entry:?} matches only a mailbox of this very name, because * is no wildcard here: write each address, \
+             or {domain:?} for the whole domain"
         ),
     })
 }

@@ -41,7 +41,8 @@ pub(crate) fn check(text: &str) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "{text:?} is neither the SHA-256 of a public key nor a name in a certificate: host.example, user@host.example or scheme://…"
+        "{text:?} is neither the SHA-256 of a public key nor a name in a certificate: host.example, \
+         user@host.example or scheme://…"
     ))
 }
 

@@ -19,7 +19,8 @@ pub(crate) fn check(text: &str) -> Result<(), String> {
     };
     if network.prefix() < min_prefix {
         return Err(format!(
-            "{text:?} is as good as everybody, which would be an open relay: name your own networks, /{min_prefix} or narrower"
+            "{text:?} is as good as everybody, which would be an open relay: name your own networks, \
+             /{min_prefix} or narrower"
         ));
     }
     Ok(())

@@ -75,8 +75,8 @@ fn meaning(kind: KindName, path: &str, blank: Blank) -> Option<&'static str> {
     let in_rule = path.strip_prefix("rules.").unwrap_or_default();
     Some(match (kind, path) {
         (KindName::Domain, "recipients") => {
-            "has no entries, which means any: mail for every local part is accepted. Write recipients: any if that is meant, \
-             or else [postmaster]"
+            "has no entries, which means any: mail for every local part is accepted. \
+             Write recipients: any if that is meant, or else [postmaster]"
         }
         (KindName::Content, "from" | "to") => {
             "an empty list covers everybody: leave it out if that is meant, or else remove the document"

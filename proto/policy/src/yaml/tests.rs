@@ -17,9 +17,9 @@ fn documents_survive_yaml() {
     let long = "b".repeat(65);
     let text = format!(
         "kind: Domain\nname: served.example\nrecipients: [a, {long}]\nroute: {{ host: 127.0.0.1, port: 2600 }}\n---\n\
-             kind: Submitter\nname: demo\npasswordVerifier: '{v}'\nsenders: ['*']\n---\n\
-             # comment\nkind: Destination\nname: '*'\ntls: {{ level: fingerprint, pins: ['{}'] }}\n\
-             retry: {{ delays: [1m, 90s], lifetime: 5d }}\nlimits: {{ connections: 2, messagesPerMinute: 90, connectionsPerMinute: 7 }}\n",
+         kind: Submitter\nname: demo\npasswordVerifier: '{v}'\nsenders: ['*']\n---\n# comment\nkind: Destination\n\
+         name: '*'\ntls: {{ level: fingerprint, pins: ['{}'] }}\nretry: {{ delays: [1m, 90s], lifetime: 5d }}\n\
+         limits: {{ connections: 2, messagesPerMinute: 90, connectionsPerMinute: 7 }}\n",
         "ab".repeat(32)
     );
     let once: Vec<_> = parse_yaml(&text, "a", &mut salt).unwrap().iter().map(|d| d.wire().clone()).collect();
@@ -36,10 +36,11 @@ fn documents_survive_yaml() {
 #[test]
 fn aliases_networks_and_logins_survive_yaml_but_no_password_does() {
     let text = "kind: Domain\nname: served.example\nrecipientDelimiter: '+'\n\
-             aliases: { sales: [ann@served.example, bob@partner.example], 1001: ann@served.example, null: ann@served.example }\n\
-             route: { host: in.example, login: { username: relay, password: in-secret } }\n---\n\
-             kind: Submitter\nname: app\nnetworks: [10.0.8.0/24, 2001:db8::/32, 192.0.2.7]\nsenders: ['*']\n---\n\
-             kind: Destination\nname: '*'\nroute:\n  host: out.example\n  login:\n    username: relay@provider.example\n    password: 1234\n";
+                aliases: { sales: [ann@served.example, bob@partner.example], 1001: ann@served.example, null: \
+                ann@served.example }\nroute: { host: in.example, login: { username: relay, password: in-secret } }\n\
+                ---\nkind: Submitter\nname: app\nnetworks: [10.0.8.0/24, 2001:db8::/32, 192.0.2.7]\nsenders: ['*']\n\
+                ---\nkind: Destination\nname: '*'\n\
+                route:\n  host: out.example\n  login:\n    username: relay@provider.example\n    password: 1234\n";
     let mut once = wire(text);
     let Some(Kind::Domain(d)) = &once[0].kind else {
         panic!("{:?}", once[0]);
@@ -253,9 +254,10 @@ fn a_file_is_read_however_it_was_saved() {
 fn domains_are_written_in_any_script_and_shown_in_both() {
     let v = hash_password("p", &[1; 16]).unwrap();
     let text = format!(
-        "kind: Domain\nname: zürich-post.example\naliases: {{ info: ann@bücher.example }}\nroute: mx.bücher.example\n---\n\
-             kind: Submitter\nname: bücher\npasswordVerifier: '{v}'\nsenders: ['@zürich-post.example', ann@bücher.example]\n---\n\
-             kind: Destination\nname: .bücher.example\ntls: {{ level: secure, names: [mx.bücher.example] }}\n"
+        "kind: Domain\nname: zürich-post.example\naliases: {{ info: ann@bücher.example }}\nroute: mx.bücher.example\n\
+         ---\nkind: Submitter\nname: bücher\npasswordVerifier: '{v}'\n\
+         senders: ['@zürich-post.example', ann@bücher.example]\n---\nkind: Destination\nname: .bücher.example\n\
+         tls: {{ level: secure, names: [mx.bücher.example] }}\n"
     );
     let stored = wire(&text);
     let all = format!("{stored:?}");
@@ -300,7 +302,8 @@ fn errors_name_file_line_and_field() {
         ),
         (
             "kind: Server\nname: a\n",
-            "p:1: Server \"a\": kind: \"Server\" is unknown: write one of Domain, Submitter, Destination, DkimKey, Content, Protection",
+            "p:1: Server \"a\": kind: \"Server\" is unknown: write one of Domain, Submitter, Destination, \
+             DkimKey, Content, Protection",
         ),
         ("kind: domain\nname: a.example\n", "p:1: domain \"a.example\": kind: \"domain\" is unknown: write Domain"),
         ("name: a.example\nKind: Domain\n", "p:2: document 1: kind: is missing: write kind instead of Kind"),

@@ -31,29 +31,19 @@ fn words(error: &io::Error, inner: Option<&Error>) -> String {
 fn certificate(why: &CertificateError) -> String {
     match why {
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
-            "its certificate is not by the CA that we have: is it a node of this cluster, and `ca` the cluster's ca.crt?"
+            "its certificate is not by the CA that we have: is it a node of this cluster, \
+             and `ca` the cluster's ca.crt?"
                 .to_owned()
         }
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
-            "its certificate has expired, or our clock is wrong: sealane pki issue --force makes a new one"
-                .to_owned()
+            "its certificate has expired, or our clock is wrong: sealane pki issue --force makes a new one".to_owned()
         }
         CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. } => {
             "its certificate is not valid yet: is our clock wrong?".to_owned()
         }
-        CertificateError::NotValidForNameContext {
-            expected,
-            presented,
-        } => {
-            let names = if presented.is_empty() {
-                "no host".to_owned()
-            } else {
-                presented.join(", ")
-            };
-            format!(
-                "it is no control-plane node: its certificate is for {names}; wanted: {}",
-                expected.to_str()
-            )
+        CertificateError::NotValidForNameContext { expected, presented } => {
+            let names = if presented.is_empty() { "no host".to_owned() } else { presented.join(", ") };
+            format!("it is no control-plane node: its certificate is for {names}; wanted: {}", expected.to_str())
         }
         other => format!("its certificate: {other}"),
     }

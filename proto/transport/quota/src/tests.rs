@@ -271,7 +271,11 @@ proptest! {
     /// and two coordinators at once. After the faults, every holder is served and all slots are
     /// released.
     #[test]
-    fn slots_never_exceed_the_limit_and_every_holder_gets_a_turn(seed in any::<u64>(), limit in 1u32..8, holders in 1u64..7) {
+    fn slots_never_exceed_the_limit_and_every_holder_gets_a_turn(
+        seed in any::<u64>(),
+        limit in 1u32..8,
+        holders in 1u64..7,
+    ) {
         let mut w = World::new(seed, slots(limit), holders);
         for _ in 0..4_000 {
             w.step();
@@ -290,7 +294,12 @@ proptest! {
             prop_assert!(w.held() <= limit);
         }
         for h in &w.holders {
-            prop_assert!(h.begun > 0, "{} never began; {:?}", h.name, w.holders.iter().map(|h| h.begun).collect::<Vec<_>>());
+            prop_assert!(
+                h.begun > 0,
+                "{} never began; {:?}",
+                h.name,
+                w.holders.iter().map(|h| h.begun).collect::<Vec<_>>()
+            );
         }
         for h in &mut w.holders {
             h.backlog = 0;
@@ -309,7 +318,11 @@ proptest! {
 
     /// The connection rate holds over every period, under the same faults.
     #[test]
-    fn tokens_never_exceed_the_rate_and_everybody_gets_some(seed in any::<u64>(), rate in 1u32..600, holders in 1u64..6) {
+    fn tokens_never_exceed_the_rate_and_everybody_gets_some(
+        seed in any::<u64>(),
+        rate in 1u32..600,
+        holders in 1u64..6,
+    ) {
         let limit = Limit { connections_per_minute: Some(rate), ..slots(50) };
         let mut w = World::new(seed, limit, holders);
         for _ in 0..6_000 {

@@ -63,7 +63,8 @@ pub(super) static ROWS: &[Row] = &[
     unknown(Suppress).code(&["550"]).status(&["5.5.0"]).words(&["mailbox unavailable"]).also(&["s2017062302"]),
     unknown(Suppress).code(&["550"]).status(&["5.5.0"]).words(&["mailbox unavailable"]).provider(Outlook).at(&[Rcpt]),
     unknown(Suppress).code(&["5xx"]).status(&["none", "5.0.0"]).words(&["this user doesn't have a*"]),
-    unknown(Suppress).code(&["552"]).status(&["none", "5.0.0"]).words(&["1 requested mail action aborted, mailbox not found"]),
+    unknown(Suppress).code(&["552"]).status(&["none", "5.0.0"])
+        .words(&["1 requested mail action aborted, mailbox not found"]),
     unknown(Suppress).code(&["55x"]).status(&["none", "5.0.0"]).words(&["mailbox not found"]).provider(Yahoo),
 
     // These statuses need no text.
@@ -101,7 +102,12 @@ pub(super) static ROWS: &[Row] = &[
     row(SenderAuthentication, Sender).status(&["x.7.509", "x.7.515"]),
 
     // Rate limiting counts our IP address, unless the text names something else.
-    row(RateLimit, SourceAddress).code(&["4xx"]).status(&["4.7.x"]).words(RATE).also(&["from your ip"]).unless(&["spf", "dkim", "url domain*"]),
+    row(RateLimit, SourceAddress)
+        .code(&["4xx"])
+        .status(&["4.7.x"])
+        .words(RATE)
+        .also(&["from your ip"])
+        .unless(&["spf", "dkim", "url domain*"]),
     row(RateLimit, Sender).code(&["4xx"]).status(&["4.7.x"]).words(RATE).also(ABOUT_SENDER),
     row(RateLimit, Recipient).code(&["4xx"]).status(&["4.7.x"]).words(RATE).also(ABOUT_MAILBOX),
     row(TooManyConnections, SourceAddress).code(&["4xx"]).status(&["4.7.x"]).words(CONNECTIONS),
@@ -129,7 +135,8 @@ pub(super) static ROWS: &[Row] = &[
     row(MailboxDisabled, Recipient).words(MAILBOX_DISABLED).at(AFTER_MAIL).unless(&["relay*"]),
     row(TooLarge, Message).words(&["too large", "too big", "size limit", "size exceeds"]),
     row(UnknownDomain, Recipient).status(&["x.1.2", "x.1.10", "x.4.4"]),
-    row(UnknownDomain, Recipient).words(&["host unknown", "unknown host", "host not found", "domain not found", "domain does not exist"]),
+    row(UnknownDomain, Recipient)
+        .words(&["host unknown", "unknown host", "host not found", "domain not found", "domain does not exist"]),
     row(Login, Message).code(&["530"]).unless(&["*tls*"]),
     row(RelayDenied, Recipient).words(&["relay access", "relaying", "relay not permitted", "unable to relay"]),
     row(SenderRejected, Message).status(&["5.1.x"]).at(&[Mail]),

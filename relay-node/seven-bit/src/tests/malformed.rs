@@ -114,7 +114,10 @@ proptest! {
     }
 
     #[test]
-    fn arbitrary_bytes_become_7_bit(bytes in prop::collection::vec(prop::sample::select(b"a:\xfc\xc3=-b\t \"(<;,@?\\".as_slice()), 0..300),
+    fn arbitrary_bytes_become_7_bit(bytes in prop::collection::vec(
+        prop::sample::select(b"a:\xfc\xc3=-b\t \"(<;,@?\\".as_slice()),
+        0..300,
+    ),
         ends in prop::collection::vec(0usize..300, 0..20), piece in 1usize..50) {
         let mut message = b"Content-Type: multipart/mixed; boundary=b\r\n".to_vec();
         for (n, byte) in bytes.iter().enumerate() {

@@ -118,7 +118,11 @@ fn read(message: &[u8]) -> Vec<String> {
 
 proptest! {
     #[test]
-    fn an_independent_parser_reads_the_same_content_after_conversion(node in node(), subject in "[a-zäß€ ,<(\"]{0,60}", piece in 1usize..200) {
+    fn an_independent_parser_reads_the_same_content_after_conversion(
+        node in node(),
+        subject in "[a-zäß€ ,<(\"]{0,60}",
+        piece in 1usize..200,
+    ) {
         let mut message = format!("Subject: x{subject}x\r\nMIME-Version: 1.0\r\n");
         write(&node, &mut 0, &mut message);
         let out = convert_in(message.as_bytes(), usize::MAX).unwrap();

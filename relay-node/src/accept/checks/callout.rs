@@ -113,7 +113,12 @@ impl RecipientVerifier {
                 };
                 let existed = known.is_some_and(|k| k.rejection.is_none());
                 let kept = existed && age.is_some_and(|age| age < MAX_STALE_AGE);
-                tracing::info!(recipient = %mailbox, why, taken = kept, "the callout gave no definite result for the recipient");
+                tracing::info!(
+                    recipient = %mailbox,
+                    why,
+                    taken = kept,
+                    "the callout gave no definite result for the recipient"
+                );
                 if kept {
                     return Ok(());
                 }

@@ -164,7 +164,11 @@ impl Job {
                     Otherwise::Hold => holds.push(hold),
                     Otherwise::Tag => {}
                 }
-                tracing::info!(rule = rule.name, reply = %reply, "the message does not meet a Content rule, and is held or tagged");
+                tracing::info!(
+                    rule = rule.name,
+                    reply = %reply,
+                    "the message does not meet a Content rule, and is held or tagged"
+                );
             }
             for (index, mut check) in verdict::checks(rule, &findings).into_iter().enumerate() {
                 let is_relays_encryption = encrypted.is_some() && index == found;

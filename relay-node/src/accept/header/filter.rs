@@ -10,8 +10,8 @@
 //! - Optionally, Authentication-Results fields that bear our name.
 //! - Optionally, the fields that are parameters for Amazon SES.
 //!
-//! It can also repair a header, as Postfix's cleanup(8) does: it ends the header at the first line that is no field, and
-//! adds a missing From field. The next hop would otherwise make such a repair, and break our signatures.
+//! It can also repair a header, as Postfix's cleanup(8) does: it ends the header at the first line that is no field,
+//! and adds a missing From field. The next hop would otherwise make such a repair, and break our signatures.
 use super::authserv_id;
 use bytes::{Bytes, BytesMut};
 use memchr::memchr;

@@ -1,7 +1,7 @@
 //! The field by which we recognise mail that a tenant hands back for a recipient to whom we have delivered it there.
 //!
-//! Its value is the id of the message, and a keyed hash of each recipient. All recipients of a transaction see it, so it
-//! names nobody, and is padded so that it does not tell whether there are blind copies.
+//! Its value is the id of the message, and a keyed hash of each recipient. All recipients of a transaction see it, so
+//! it names nobody, and is padded so that it does not tell whether there are blind copies.
 use data_encoding::BASE64URL_NOPAD;
 use sealane_evidence::SigningKey;
 use sealane_message::Header;

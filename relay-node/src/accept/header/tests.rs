@@ -10,7 +10,8 @@ use sealane_fuzz::Mutator;
 
 const HEADERS: &[&[u8]] = &[
     b"From root Mon Nov 23 12:00:00 2026\r\nReceived: from a\r\n\tby b\r\nBcc: a,\r\n b\r\nTo: c\r\n\r\nBcc: d\r\n",
-    b">From x\r\nDate : x\r\nMessage-ID:\r\n <a@b>\r\nTLS-Required: No\r\nResent-Bcc: a\r\nSubject: f\xc3\xbcr\r\n\r\nx",
+    b">From x\r\nDate : x\r\nMessage-ID:\r\n <a@b>\r\nTLS-Required: No\r\nResent-Bcc: a\r\nSubject: f\xc3\xbcr\r\n\r\n\
+      x",
     b"DKIM-Signature: x\r\n\r\nReceived: no\r\n",
 ];
 

@@ -48,7 +48,8 @@ fn document(yaml: &str) -> Kind {
 /// The document of [`trusted_client`].
 fn gateway() -> Kind {
     document(
-        "kind: Submitter\nname: gateway\nnetworks: [192.0.2.1]\nlistener: [mx, submission]\nsenders: ['@served.example']",
+        "kind: Submitter\nname: gateway\nnetworks: [192.0.2.1]\nlistener: [mx, submission]\n\
+         senders: ['@served.example']",
     )
 }
 

@@ -208,8 +208,8 @@ impl Transaction {
         self.checks.mail(Context::new(&self.acceptor, &self.envelope)).await
     }
 
-    /// Gives the `recipients` a submitter's checks. One reply is left for all of them, so a deferral defers the message,
-    /// and a rejection rejects it only if no recipient remains.
+    /// Gives the `recipients` a submitter's checks. One reply is left for all of them, so a deferral defers the
+    /// message, and a rejection rejects it only if no recipient remains.
     async fn check_again(
         &mut self,
         recipients: &[(Mailbox, RcptParameters)],

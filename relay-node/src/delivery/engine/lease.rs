@@ -60,7 +60,11 @@ impl<C: ControlPlane> DeliveryEngine<C> {
                 Err(Ended::LeaseLost) => {
                     self.metrics.lease_lost();
                     Span::current().record("outcome", "lease lost");
-                    tracing::warn!(message_id = %lease.key.id, epoch = lease.key.epoch, "lease lost, attempt ends before the content was sent");
+                    tracing::warn!(
+                        message_id = %lease.key.id,
+                        epoch = lease.key.epoch,
+                        "lease lost, attempt ends before the content was sent"
+                    );
                     // A lease that has expired can no longer be renewed, but may still be recorded
                     // as ours. Return it, so that the message is retried promptly. If another relay
                     // holds it by now, our old epoch is rejected.

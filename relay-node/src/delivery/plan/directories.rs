@@ -8,8 +8,8 @@ use sealane_policy::PolicySnapshot;
 use sealane_types::EnhancedStatus;
 
 impl<C: ControlPlane> DeliveryEngine<C> {
-    /// Reports the unresolved recipients that a directory replaces, or about which it cannot answer, and those that were
-    /// refused after their 250. Returns the lease for the others.
+    /// Reports the unresolved recipients that a directory replaces, or about which it cannot answer, and those that
+    /// were refused after their 250. Returns the lease for the others.
     pub(super) async fn ask_directories(&self, lease: &Lease, policy: &PolicySnapshot, ledger: &Ledger) -> Lease {
         let mut others = Vec::new();
         let mut replaced = Vec::new();
@@ -52,7 +52,12 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             Ok(members) if members.mailboxes == [named.clone()] => None,
             Ok(members) => {
                 let count = members.mailboxes.len();
-                tracing::info!(message_id = %lease.key.id, recipient = %named, members = count, "recipient expanded by its directory");
+                tracing::info!(
+                    message_id = %lease.key.id,
+                    recipient = %named,
+                    members = count,
+                    "recipient expanded by its directory"
+                );
                 Some(RecipientOutcome {
                     deferral: Deferral::Replace(Box::new(members)),
                     ..outcome((4, 3, 0), "expanded by its directory")

@@ -148,7 +148,13 @@ fn protect(
     let bytes = protector.make(policy, &outbound.domain, &plan, message, now)?;
     for (recipient, handling) in lease.envelope.recipients.iter().zip(&plan.handling) {
         if let Some(key) = &handling.encryption {
-            tracing::info!(message_id = %lease.key.id, recipient = %recipient.mailbox, kind = key.format, key_from = %key.source, "encrypted");
+            tracing::info!(
+                message_id = %lease.key.id,
+                recipient = %recipient.mailbox,
+                kind = key.format,
+                key_from = %key.source,
+                "encrypted"
+            );
         }
     }
     let is_required = |number| lease.plan.as_ref().is_some_and(|plan| plan.requires_encryption(number));

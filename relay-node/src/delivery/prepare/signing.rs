@@ -229,7 +229,12 @@ fn signatures(
                 keys.push(key_name(signer));
             }
             None => {
-                tracing::error!(message_id = %id, domain = signer.domain, selector = signer.selector, "DKIM key failed: the message goes without its signature");
+                tracing::error!(
+                    message_id = %id,
+                    domain = signer.domain,
+                    selector = signer.selector,
+                    "DKIM key failed: the message goes without its signature"
+                );
             }
         }
     }

@@ -18,8 +18,8 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 /// The message as it is stored in the queue.
-const CONTENT: &str = "Received: from a by b\r\nFrom: Ann <ann@origin.example>\r\nTo: bob@dest.example\r\nSubject: x\r\n\r\n\
-                       f\u{fc}r dich\r\n.\r\n";
+const CONTENT: &str = "Received: from a by b\r\nFrom: Ann <ann@origin.example>\r\nTo: bob@dest.example\r\n\
+                       Subject: x\r\n\r\nf\u{fc}r dich\r\n.\r\n";
 
 /// A user with an RSA key, which can both sign and decrypt.
 struct Person {

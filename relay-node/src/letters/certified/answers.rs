@@ -65,7 +65,11 @@ impl Certifier {
             if lease.envelope.attempt() == 1
                 && let Err(error) = self.explain_unthreaded(lease, reply, policy).await
             {
-                tracing::warn!(message_id = %lease.key.id, %error, "a possible answer to a certified message is not examined");
+                tracing::warn!(
+                    message_id = %lease.key.id,
+                    %error,
+                    "a possible answer to a certified message is not examined"
+                );
             }
             return Ok(false);
         };

@@ -110,7 +110,13 @@ impl Pickups {
         if verdict == PickupVerdict::Granted {
             tracing::info!(message_id = %subject.id, recipient = subject.recipient, ?action, ?state, "pick-up");
         } else {
-            tracing::debug!(message_id = %subject.id, recipient = subject.recipient, ?action, ?verdict, "pick-up refused");
+            tracing::debug!(
+                message_id = %subject.id,
+                recipient = subject.recipient,
+                ?action,
+                ?verdict,
+                "pick-up refused"
+            );
         }
         Ok(Visit { reply, size })
     }

@@ -22,7 +22,11 @@ impl Lease {
             hasher.update(&piece);
             remaining = remaining.saturating_sub(piece.len() as u64);
             if remaining == 0 && !check.matches(&hasher.finish()) {
-                tracing::error!(message_id = %id, "the content does not match its checksum, and is not sent: test the memory of this relay and of the shard's leader");
+                tracing::error!(
+                    message_id = %id,
+                    "the content does not match its checksum, and is not sent: \
+                     test the memory of this relay and of the shard's leader"
+                );
                 return Err(BodyError::Damaged);
             }
             Ok(piece)

@@ -455,7 +455,8 @@ impl Run {
         let duplicates = self.stats.note(&format!("{fault:?}"), &verdict, gap);
         self.stats.may_repeat += usize::from(fault.may_repeat());
         println!(
-            "{:4.0} s {fault:?}: {what}; {:.1} s, longest gap {:.1} s, {duplicates} delivered twice, {} accepted so far",
+            "{:4.0} s {fault:?}: {what}; \
+             {:.1} s, longest gap {:.1} s, {duplicates} delivered twice, {} accepted so far",
             began.elapsed().as_secs_f32(),
             took.as_secs_f32(),
             gap.as_secs_f32(),

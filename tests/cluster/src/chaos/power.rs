@@ -76,8 +76,8 @@ pub async fn run(plan: &Plan) -> Result<RunStats> {
         let at_stake = stats.at_stake - before.1;
         ensure!(
             plan.rounds < MAX_ROUNDS_WITHOUT_DISCARD || (gone > 0 && at_stake > 0),
-            "{} power losses of {together} nodes took {gone} bytes of write-ahead logs, with {at_stake} messages at stake: \
-             they prove nothing",
+            "{} power losses of {together} nodes took {gone} bytes of write-ahead logs, \
+             with {at_stake} messages at stake: they prove nothing",
             plan.rounds
         );
     }
@@ -174,8 +174,8 @@ async fn one(
     stats.took_effect(&format!("power loss of {together}"));
     stats.at_stake += waiting;
     println!(
-        "{together} of 3, {how:?}: {waiting} messages at stake, {} bytes ({} of write-ahead logs) and {} names gone, ready after \
-         {:.1} s, {} accepted so far",
+        "{together} of 3, {how:?}: {waiting} messages at stake, {} bytes ({} of write-ahead logs) and {} names gone, \
+         ready after {:.1} s, {} accepted so far",
         after.discarded - before.discarded,
         after.discarded_wal - before.discarded_wal,
         after.discarded_names - before.discarded_names,

@@ -205,7 +205,8 @@ async fn full(cluster: &mut Cluster, ledger: &Arc<Ledger>, names: &[String], fre
     cluster.all_alive()?;
     ensure!(before == pids(cluster)?, "a node was started again");
     Ok(format!(
-        "{accepted} of {offered} accepted, {insufficient} times 452, all delivered while full, 30 accepted {:.1} s after there was space",
+        "{accepted} of {offered} accepted, {insufficient} times 452, all delivered while full, \
+         30 accepted {:.1} s after there was space",
         recovered.as_secs_f32()
     ))
 }
@@ -385,7 +386,8 @@ async fn slow(cluster: &mut Cluster, ledger: &Arc<Ledger>, names: &[String], tim
     ensure!(!is_storm(passed, SLOW.as_secs_f32()), "{passed} new terms: an election storm");
     ensure!(accepted > 0, "nothing was accepted with slow disks");
     Ok(format!(
-        "{slow} slow syncs, {accepted} accepted in {} s, longest gap {:.1} s, {passed} new terms, 100 accepted {:.1} s after it was fast again",
+        "{slow} slow syncs, {accepted} accepted in {} s, longest gap {:.1} s, {passed} new terms, \
+         100 accepted {:.1} s after it was fast again",
         SLOW.as_secs(),
         gap.as_secs_f32(),
         recovered.as_secs_f32()

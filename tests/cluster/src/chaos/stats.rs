@@ -83,7 +83,8 @@ impl fmt::Display for RunStats {
         writeln!(f, "{}", self.verdict)?;
         writeln!(
             f,
-            "seconds={:.0} accepted/s={:.0} faults={} {:?} without-effect={} elections={} leader-changes={} at-stake={} duplicates={} of at most {}",
+            "seconds={:.0} accepted/s={:.0} faults={} {:?} without-effect={} elections={} leader-changes={} \
+             at-stake={} duplicates={} of at most {}",
             self.seconds,
             self.verdict.accepted as f32 / self.seconds.max(1.0),
             self.faults.values().sum::<usize>(),
@@ -106,8 +107,8 @@ impl fmt::Display for RunStats {
         }
         writeln!(
             f,
-            "backlog={} memory={} MiB at most, stops-of-the-machine={} packets-dropped={} new-epochs={} overheard={} bytes \
-             clear-commands={} waiting={} logs={:?}",
+            "backlog={} memory={} MiB at most, stops-of-the-machine={} packets-dropped={} new-epochs={} overheard={} \
+             bytes clear-commands={} waiting={} logs={:?}",
             self.backlog,
             self.memory >> 20,
             self.stops,
@@ -120,8 +121,8 @@ impl fmt::Display for RunStats {
         )?;
         write!(
             f,
-            "power-losses={} discarded={} bytes ({} of write-ahead logs) and {} names, syncs={} lies={} failed-syncs={} \
-             no-space={}",
+            "power-losses={} discarded={} bytes ({} of write-ahead logs) and {} names, \
+             syncs={} lies={} failed-syncs={} no-space={}",
             self.disks.power_losses,
             self.disks.discarded,
             self.disks.discarded_wal,

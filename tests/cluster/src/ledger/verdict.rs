@@ -47,8 +47,8 @@ impl fmt::Display for Verdict {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             formatter,
-            "offered={} attempts={} 250={} 4xx={} 5xx={} unknown={} broken={} delivered={} dups={} dsns={} reported={} false-reports={} \
-             unanswered-arrivals={} refused-arrivals={} lost={} phantoms={} damaged={}",
+            "offered={} attempts={} 250={} 4xx={} 5xx={} unknown={} broken={} delivered={} dups={} dsns={} reported={} \
+             false-reports={} unanswered-arrivals={} refused-arrivals={} lost={} phantoms={} damaged={}",
             self.offered,
             self.attempts,
             self.accepted,

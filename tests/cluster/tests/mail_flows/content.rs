@@ -80,7 +80,8 @@ async fn unsigned_mail_is_held_with_its_reason_until_an_operator_releases_it() -
     let cluster = Cluster::builder().control_planes(1).relays(1).start().await?;
     let keys = KEYS.replace('\n', "\n    ");
     let rule = format!(
-        "kind: Content\nname: court\nto: '@{SERVED}'\nsigned: openpgp\notherwise: hold\ntrust:\n  openpgpKeys: |\n    {keys}\n"
+        "kind: Content\nname: court\nto: '@{SERVED}'\nsigned: openpgp\notherwise: hold\n\
+         trust:\n  openpgpKeys: |\n    {keys}\n"
     );
     let file = cluster.layout.root.join("held.yaml");
     fs::write(&file, rule)?;

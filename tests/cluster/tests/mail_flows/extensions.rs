@@ -187,7 +187,8 @@ async fn postfix_sends_the_success_dsn_that_the_sender_requested() -> Result<()>
     let port = postfix.address.port();
     cluster
         .apply_policy(&format!(
-            "kind: Destination\nname: postfix.example\nroute: {{ host: {host}, port: {port} }}\ntls: {{ level: encrypt }}\n"
+            "kind: Destination\nname: postfix.example\nroute: {{ host: {host}, port: {port} }}\n\
+             tls: {{ level: encrypt }}\n"
         ))
         .await?;
     let token = submit(&cluster, " ENVID=one", "<inbox@postfix.example> NOTIFY=SUCCESS").await?;

@@ -50,8 +50,8 @@ async fn a_mail_program(cluster: &Cluster) -> Result<()> {
     client.expect(250).await?;
     ensure!(client.auth_plain(SUBMITTER, PASSWORD).await?.code == 235);
     let content = format!(
-        "From root Mon Nov 23 12:00:00 2026\nSubject: x\nX-Ledger: {token}\nBcc: boss@remote.example,\n secret@remote.example\n\
-         Content-Type: text/html\n\n<p>{long}</p>\n"
+        "From root Mon Nov 23 12:00:00 2026\nSubject: x\nX-Ledger: {token}\n\
+         Bcc: boss@remote.example,\n secret@remote.example\nContent-Type: text/html\n\n<p>{long}</p>\n"
     );
     let to = ["taro..yamada.@mobile.example".to_owned()];
     let from = ".hanako..@mobile.example";

@@ -28,9 +28,9 @@ const PROGRAMS: &str = "/opt/sealane";
 const ACCOUNTS: [(&str, u32); 2] = [("sealane-control", 901), ("sealane-relay", 902)];
 /// Shell code that enters a machine's root folder, which shares only programs and devices with the
 /// host.
-const ENTER: &str = "root=$1 programs=$2; shift 2; mount --bind /usr \"$root/usr\" && mount --rbind /dev \"$root/dev\" && \
-                     mount -t proc proc \"$root/proc\" && mount --bind \"$programs\" \"$root/opt/sealane\" && \
-                     exec chroot \"$root\" \"$@\"";
+const ENTER: &str = "root=$1 programs=$2; shift 2; mount --bind /usr \"$root/usr\" && mount --rbind /dev \"$root/dev\" \
+                     && mount -t proc proc \"$root/proc\" && mount --bind \"$programs\" \"$root/opt/sealane\" && exec \
+                     chroot \"$root\" \"$@\"";
 
 struct Machine {
     name: String,

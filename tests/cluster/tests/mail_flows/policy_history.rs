@@ -88,7 +88,13 @@ async fn a_policy_has_a_history_and_explains_itself() -> Result<()> {
     let reply = cluster.admin_json(&["policy", "apply", "--wait", "-f", file]).await?;
     let changes = json!([
         { "document": format!("Domain/{SERVED}"), "field": "recipients", "old": "any", "new": "[ann]", "items": false },
-        { "document": format!("Submitter/{SUBMITTER}"), "field": "password", "old": "(hidden)", "new": "(hidden)", "items": false },
+        {
+            "document": format!("Submitter/{SUBMITTER}"),
+            "field": "password",
+            "old": "(hidden)",
+            "new": "(hidden)",
+            "items": false,
+        },
     ]);
     has_fields(&reply, &json!({ "changes": changes }))?;
     has_fields(&dry, &json!({ "changes": changes, "dryRun": true }))?;

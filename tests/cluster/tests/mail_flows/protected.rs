@@ -55,8 +55,8 @@ async fn mail_that_must_be_encrypted_leaves_encrypted_or_is_refused() -> Result<
     let cluster = Cluster::builder().control_planes(1).relays(1).start().await?;
     cluster
         .apply_policy(&format!(
-            "kind: Protection\nname: shop.example\nencrypt:\n  require: '*'\n  lookUp: false\n  certificates: |\n    {}\n  \
-             openpgpKeys: |\n    {}\n",
+            "kind: Protection\nname: shop.example\n\
+             encrypt:\n  require: '*'\n  lookUp: false\n  certificates: |\n    {}\n  openpgpKeys: |\n    {}\n",
             indented(&fs::read(folder.join("certificate"))?),
             indented(&gpg(folder, "--armor --export")?),
         ))

@@ -134,7 +134,8 @@ impl Outcome {
     }
 }
 
-/// Returns the name of an `item` of the array at `path`, if that lists a JSON Schema's choices, whose order means nothing.
+/// Returns the name of an `item` of the array at `path`, if that lists a JSON Schema's choices, whose order means
+/// nothing.
 fn schema_choice<'a>(path: &str, item: &'a Value) -> Option<&'a str> {
     match path.rsplit('.').next()? {
         "enum" => item.as_str(),

@@ -18,7 +18,13 @@ pub(super) fn of(pod: &LocalPod) -> Value {
         (true, true) => "Succeeded",
     };
     let ready = pod.is_ready();
-    let condition = |kind: &str, is: bool, since: &str| json!({ "type": kind, "status": if is { "True" } else { "False" }, "lastTransitionTime": since });
+    let condition = |kind: &str, is: bool, since: &str| {
+        json!({
+            "type": kind,
+            "status": if is { "True" } else { "False" },
+            "lastTransitionTime": since,
+        })
+    };
     json!({
         "phase": phase,
         "hostIP": "192.0.2.1",
@@ -38,7 +44,15 @@ pub(super) fn of(pod: &LocalPod) -> Value {
 fn container(c: &Container, again: bool) -> Value {
     let over = c.ended.as_ref().map(|e| {
         let reason = if e.code == 0 { "Completed" } else { "Error" };
-        json!({ "terminated": { "exitCode": e.code, "reason": reason, "message": e.message, "startedAt": e.began, "finishedAt": e.at } })
+        json!({
+            "terminated": {
+                "exitCode": e.code,
+                "reason": reason,
+                "message": e.message,
+                "startedAt": e.began,
+                "finishedAt": e.at,
+            },
+        })
     });
     let state = match (&c.running, &over) {
         (Some(_), _) => json!({ "running": { "startedAt": c.began } }),

@@ -250,7 +250,9 @@ fn definition(kind: &str, plural: &str, spec: &Value) -> Value {
             "names": { "kind": kind, "plural": plural, "singular": kind.to_lowercase() },
             "versions": [{
                 "name": "v1", "served": true, "storage": true,
-                "schema": { "openAPIV3Schema": { "type": "object", "required": ["spec"], "properties": { "spec": spec } } },
+                "schema": {
+                    "openAPIV3Schema": { "type": "object", "required": ["spec"], "properties": { "spec": spec } },
+                },
             }],
         },
     })

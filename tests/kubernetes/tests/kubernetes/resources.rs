@@ -68,7 +68,9 @@ fn wrong_clusters() -> Vec<(Value, &'static [&'static str])> {
             &["proxyProtocolFrom", "only used with clientAddress ProxyProtocol"],
         ),
         (
-            json!({ "relay": { "expose": { "clientAddress": "ProxyProtocol", "proxyProtocolFrom": ["10.0.0.300/8"] } } }),
+            json!({
+                "relay": { "expose": { "clientAddress": "ProxyProtocol", "proxyProtocolFrom": ["10.0.0.300/8"] } },
+            }),
             &["proxyProtocolFrom", "10.0.0.0/8"],
         ),
         (

@@ -33,7 +33,8 @@ pub(super) fn step() -> impl Strategy<Value = Do> {
         4 => (n(), prop::bool::weighted(0.2), prop::collection::vec((r(), 0u8..3), 1..4), any::<bool>())
             .prop_map(|(n, stale, results, dsn)| Do::Report { n, stale, results, dsn }),
         1 => (n(), rs(), any::<bool>()).prop_map(|(n, recipients, dsn)| Do::Expire { n, recipients, dsn }),
-        2 => (n(), prop::bool::weighted(0.2), any::<bool>()).prop_map(|(n, stale, expired)| Do::Release { n, stale, expired }),
+        2 => (n(), prop::bool::weighted(0.2), any::<bool>())
+            .prop_map(|(n, stale, expired)| Do::Release { n, stale, expired }),
         1 => (n(), any::<bool>()).prop_map(|(n, on)| Do::Hold { n, on }),
         1 => n().prop_map(|n| Do::Retry { n }),
         1 => (0u64..3_000).prop_map(|age| Do::Sweep { age }),

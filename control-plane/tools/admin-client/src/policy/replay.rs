@@ -1,4 +1,5 @@
-//! Shows what a change of the policy would do, by taking a sample of recent mail through the policy before and after it.
+//! Shows what a change of the policy would do, by taking a sample of recent mail through the policy before and after
+//! it.
 //!
 //! The two are compared with each other, and not with what happened to the mail. The sample comes from the search, as
 //! the caller, so it has only mail that they may see.

@@ -114,7 +114,8 @@ impl<'a> Addresses<'a> {
             Ok(names) if names.is_empty() => warn(
                 &subject,
                 format!("{role}, and has no PTR record whose name resolves back to it"),
-                "ask the provider of the address to point its PTR record at the EHLO name, and give that name this address",
+                "ask the provider of the address to point its PTR record at the EHLO name, \
+                 and give that name this address",
             ),
             Ok(names) => {
                 let names = names.join(", ");

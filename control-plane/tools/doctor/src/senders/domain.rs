@@ -193,12 +193,13 @@ fn spf_finding(domain: &str, result: SpfResult, addresses: &[IpAddr]) -> (Status
         SpfResult::TempError => (Status::Unknown, CHECK_SERVERS.to_owned()),
         SpfResult::PermError => (
             Status::Unmet,
-            "correct the record: it has a syntax error, includes a domain without a record, or needs more than 10 look-ups, or more than 2 that find nothing".to_owned(),
+            "correct the record: it has a syntax error, includes a domain without a record, \
+             or needs more than 10 look-ups, or more than 2 that find nothing"
+                .to_owned(),
         ),
-        SpfResult::Fail | SpfResult::SoftFail | SpfResult::Neutral | SpfResult::None => (
-            Status::Unmet,
-            format!("add to the record, after v=spf1: {}", list(spf_mechanism, " ")),
-        ),
+        SpfResult::Fail | SpfResult::SoftFail | SpfResult::Neutral | SpfResult::None => {
+            (Status::Unmet, format!("add to the record, after v=spf1: {}", list(spf_mechanism, " ")))
+        }
     };
     let text = format!("its SPF record gives {} for mail from {from}", result.as_str());
     (status, warn(domain, text, help))

@@ -114,9 +114,10 @@ impl Layout {
             .collect();
         let bootstrap = self.control_planes.first().is_some_and(|first| first.name == node.name);
         format!(
-            "name: {name}\nlisten: \"{listen}\"\nadvertise: \"{advertise}\"\ndataDir: {data}\nhostname: {cluster}.example\n\
-             lease: {lease}\nmetricsListen: \"{metrics}\"\ncluster:\n  bootstrap: {bootstrap}\n  peers: [{peers}]\n  \
-             shards: {shards}\n  replicas: {replicas}\n{identity}{encryption}{history}{raft}{telemetry}{more}",
+            "name: {name}\nlisten: \"{listen}\"\nadvertise: \"{advertise}\"\ndataDir: {data}\n\
+             hostname: {cluster}.example\nlease: {lease}\nmetricsListen: \"{metrics}\"\n\
+             cluster:\n  bootstrap: {bootstrap}\n  peers: [{peers}]\n  shards: {shards}\n  replicas: {replicas}\n\
+             {identity}{encryption}{history}{raft}{telemetry}{more}",
             raft = self
                 .settings
                 .keep_entries
@@ -157,10 +158,11 @@ impl Layout {
         let https = node.https.map(|address| format!("  https: \"{address}\"\n"));
         let pickup = self.pickup_url().map(|url| format!("pickup:\n  url: {url:?}\n"));
         format!(
-            "{named}hostname: {name}.{cluster}.example\nlisteners:\n  mx: \"{mx}\"\n  submission: \"{submission}\"\n  \
-             submissions: \"{submissions}\"\n{listeners}certificate:\n  certificate: {certificate}\n  key: {key}\n{identity}\
-             controlPlane: [{control}]\nbodyBudget: {budget}\nmaxMessageSize: {max}\nconnections: {connections}\n\
-             metricsListen: \"{metrics}\"\ndrainTimeout: {drain}\nsessions:\n  senderDomains: {domains}\n{sessions}{telemetry}{more}",
+            "{named}hostname: {name}.{cluster}.example\n\
+             listeners:\n  mx: \"{mx}\"\n  submission: \"{submission}\"\n  submissions: \"{submissions}\"\n\
+             {listeners}certificate:\n  certificate: {certificate}\n  key: {key}\n{identity}controlPlane: [{control}]\n\
+             bodyBudget: {budget}\nmaxMessageSize: {max}\nconnections: {connections}\nmetricsListen: \"{metrics}\"\n\
+             drainTimeout: {drain}\nsessions:\n  senderDomains: {domains}\n{sessions}{telemetry}{more}",
             name = node.name,
             cluster = self.cluster,
             more = pickup.unwrap_or_default() + &self.settings.relay_lines,

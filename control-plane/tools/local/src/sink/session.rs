@@ -238,7 +238,8 @@ impl<'a, S: AsyncRead + AsyncWrite + Unpin> Session<'a, S> {
         };
         let more: String = keywords.iter().map(|k| format!("250-{k}\r\n")).collect();
         let reply = format!(
-            "250-{}\r\n{starttls}{more}250-PIPELINING\r\n250-SIZE {MAX_MESSAGE}\r\n250-ENHANCEDSTATUSCODES\r\n250 8BITMIME",
+            "250-{}\r\n{starttls}{more}250-PIPELINING\r\n250-SIZE {MAX_MESSAGE}\r\n250-ENHANCEDSTATUSCODES\r\n\
+             250 8BITMIME",
             self.shared.hostname
         );
         self.reply(&reply).await

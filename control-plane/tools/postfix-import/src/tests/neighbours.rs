@@ -15,8 +15,8 @@ fn with_logins(main: &str, options: &str) -> Imported {
 #[test]
 fn a_hook_has_the_ports_and_the_clients_that_reach_it() {
     let imported = with_logins(
-        "smtpd_milters = unix:/m\n\
-         smtpd_recipient_restrictions = check_policy_service unix:/quota permit_mynetworks check_policy_service { unix:/grey, default_action=DUNNO }",
+        "smtpd_milters = unix:/m\nsmtpd_recipient_restrictions = check_policy_service unix:/quota permit_mynetworks \
+         check_policy_service { unix:/grey, default_action=DUNNO }",
         "-o smtpd_milters= -o smtpd_recipient_restrictions=",
     );
     let words = imported.result.relay_configuration.split_whitespace();

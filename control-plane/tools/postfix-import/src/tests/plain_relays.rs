@@ -83,13 +83,16 @@ fn the_first_domain_above_a_sender_decides_its_masquerade() {
 fn the_log_names_the_peers_without_tls_or_the_setting_that_it_needs() {
     let session = |client: &str, counts: &str| {
         format!(
-            "Jan  3 06:08:57 mx postfix/smtpd[7]: connect from {client}\nJan  3 06:08:57 mx postfix/smtpd[7]: E92A: client={client}\n\
-             Jan  3 06:08:58 mx postfix/smtpd[7]: disconnect from {client} ehlo=2 {counts}mail=1 rcpt=1 data=1 quit=1 commands=6\n"
+            "Jan  3 06:08:57 mx postfix/smtpd[7]: connect from {client}\n\
+             Jan  3 06:08:57 mx postfix/smtpd[7]: E92A: client={client}\n\
+             Jan  3 06:08:58 mx postfix/smtpd[7]: disconnect from {client} ehlo=2 {counts}mail=1 rcpt=1 \
+             data=1 quit=1 commands=6\n"
         )
     };
     let sent = |hop: &str| {
         format!(
-            "2027-01-03T06:08:58+00:00 mx postfix/smtp[9]: E92A: to=<a@b.example>, relay={hop}, dsn=2.0.0, status=sent (250 Ok)\n"
+            "2027-01-03T06:08:58+00:00 mx postfix/smtp[9]: E92A: to=<a@b.example>, relay={hop}, \
+             dsn=2.0.0, status=sent (250 Ok)\n"
         )
     };
     let log = [

@@ -88,7 +88,13 @@ fn the_port_for_relays_is_open_from_the_service_to_the_listener() {
     spec["relay"]["expose"] = json!({"nodePorts": {"smtpsRelay": 32465}});
     assert_eq!(
         built(&spec, "Service/mail-smtp")["spec"]["ports"],
-        json!([{"name": "smtps-relay", "port": 2465, "nodePort": 32465, "targetPort": "smtps-relay", "protocol": "TCP"}])
+        json!([{
+            "name": "smtps-relay",
+            "port": 2465,
+            "nodePort": 32465,
+            "targetPort": "smtps-relay",
+            "protocol": "TCP",
+        }])
     );
     let policy = built(&spec, "NetworkPolicy/mail-relay");
     assert_eq!(policy["spec"]["ingress"][0]["ports"][0]["port"], 2466);

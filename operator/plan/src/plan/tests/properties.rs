@@ -32,7 +32,14 @@ fn state() -> impl Strategy<Value = MemberState> {
 }
 
 prop_compose! {
-    fn wanted()(replicas in 1..8u32, replication_factor in prop_oneof![Just(1u32), Just(3), Just(5)], image in "v[12]", large in any::<bool>(), delete in any::<bool>(), paused in prop::bool::weighted(0.05)) -> DesiredState {
+    fn wanted()(
+        replicas in 1..8u32,
+        replication_factor in prop_oneof![Just(1u32), Just(3), Just(5)],
+        image in "v[12]",
+        large in any::<bool>(),
+        delete in any::<bool>(),
+        paused in prop::bool::weighted(0.05),
+    ) -> DesiredState {
         DesiredState {
             replicas,
             replication_factor,
@@ -46,7 +53,14 @@ prop_compose! {
 }
 
 prop_compose! {
-    fn set()(replicas in 1..8u32, generation in 1..3i64, observed_generation in 0..3i64, revision in option::weighted(0.9, "r[12]"), image in "v[12]", terminating in prop::bool::weighted(0.02)) -> StatefulSetFacts {
+    fn set()(
+        replicas in 1..8u32,
+        generation in 1..3i64,
+        observed_generation in 0..3i64,
+        revision in option::weighted(0.9, "r[12]"),
+        image in "v[12]",
+        terminating in prop::bool::weighted(0.02),
+    ) -> StatefulSetFacts {
         StatefulSetFacts {
             replicas,
             generation,
@@ -61,13 +75,24 @@ prop_compose! {
 }
 
 prop_compose! {
-    fn pod(ordinal: u32)(uid in "[a-c]", ready in prop::bool::weighted(0.9), running in prop::bool::weighted(0.9), terminating in prop::bool::weighted(0.03), revision in option::weighted(0.95, "r[12]")) -> PodFacts {
+    fn pod(ordinal: u32)(
+        uid in "[a-c]",
+        ready in prop::bool::weighted(0.9),
+        running in prop::bool::weighted(0.9),
+        terminating in prop::bool::weighted(0.03),
+        revision in option::weighted(0.95, "r[12]"),
+    ) -> PodFacts {
         PodFacts { ordinal, uid, ready, running, terminating, revision, problem: None, stuck: false }
     }
 }
 
 prop_compose! {
-    fn group(group: u32)(leader in option::weighted(0.95, 1..10u64), voters in proptest::collection::btree_set(1..10u64, 1..6), quorum in prop::bool::weighted(0.95), lagging in option::weighted(0.1, 1..10u64)) -> GroupFacts {
+    fn group(group: u32)(
+        leader in option::weighted(0.95, 1..10u64),
+        voters in proptest::collection::btree_set(1..10u64, 1..6),
+        quorum in prop::bool::weighted(0.95),
+        lagging in option::weighted(0.1, 1..10u64),
+    ) -> GroupFacts {
         let voters: Vec<u64> = voters.into_iter().collect();
         let out_of_sync = lagging.into_iter().filter(|id| voters.contains(id)).collect();
         GroupFacts { group, leader, wanted: voters.clone(), voters, quorum, out_of_sync }

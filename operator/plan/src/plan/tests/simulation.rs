@@ -310,7 +310,11 @@ proptest! {
 
     /// Starting from a stable cluster, the operator's own steps never cost a group its quorum.
     #[test]
-    fn an_upgrade_and_a_change_of_size_interrupt_nothing(from in 3..8u32, to in 3..8u32, dies in proptest::collection::vec(0..6u32, 0..60)) {
+    fn an_upgrade_and_a_change_of_size_interrupt_nothing(
+        from in 3..8u32,
+        to in 3..8u32,
+        dies in proptest::collection::vec(0..6u32, 0..60),
+    ) {
         let mut m = Model::new(from, 3);
         m.converge();
         m.wanted.replicas = to;

@@ -97,7 +97,8 @@ struct Budget(usize);
 impl Budget {
     fn spend(&mut self, amount: usize) -> Result<(), Rejection> {
         let Some(left) = self.0.checked_sub(amount) else {
-            let why = "its certificates are too many or too large to check: sign with only the signer's certificate and those of its issuers";
+            let why = "its certificates are too many or too large to check: \
+                       sign with only the signer's certificate and those of its issuers";
             return refuse(why.to_owned());
         };
         self.0 = left;
@@ -275,7 +276,8 @@ impl<'a> Search<'a> {
             self.comparisons.spend(comparisons)?;
             if let Some(name) = names.iter().find(|name| !constraints.allow(name)) {
                 return refuse(format!(
-                    "the name constraints of the issuer {} do not permit {} in {}: get a certificate from an issuer for that name",
+                    "the name constraints of the issuer {} do not permit {} in {}: \
+                     get a certificate from an issuer for that name",
                     issuer.label(),
                     name.describe(),
                     self.describe(below)

@@ -80,7 +80,8 @@ impl DecryptionKey {
         }
         Err(refusal.unwrap_or_else(|| {
             ProtectError::new(
-                "the key is not that of any of the certificates, or cannot decrypt: S/MIME needs RSA of 2048 bits or more, P-256, P-384 or P-521",
+                "the key is not that of any of the certificates, or cannot decrypt: \
+                 S/MIME needs RSA of 2048 bits or more, P-256, P-384 or P-521",
             )
         }))
     }

@@ -35,7 +35,8 @@ impl Keyring {
             return error(match certificate.refusal() {
                 Some(why) => format!("OpenPGP key {number}, {name}: {why}"),
                 None if has_owner => format!(
-                    "OpenPGP key {number}, {name}: mail can be encrypted only for RSA with 2048 bits or more, Curve25519, P-256, P-384 or P-521, so its owner has to add such a subkey"
+                    "OpenPGP key {number}, {name}: mail can be encrypted only for RSA with 2048 bits or more, \
+                     Curve25519, P-256, P-384 or P-521, so its owner has to add such a subkey"
                 ),
                 None => format!("OpenPGP key {number} names no mail address"),
             });

@@ -35,16 +35,19 @@ impl fmt::Display for NotDecrypted {
                 return write!(f, "the content is encrypted with {name}: the sender has to use AES-CBC or AES-GCM");
             }
             Self::OaepDigests => {
-                "a recipient's key is used with RSA-OAEP digests that are not supported: the sender has to use SHA-1, SHA-256, SHA-384 or SHA-512, and the same one in MGF1"
+                "a recipient's key is used with RSA-OAEP digests that are not supported: the sender has to use SHA-1, \
+                 SHA-256, SHA-384 or SHA-512, and the same one in MGF1"
             }
             Self::NoIntegrityProtection => {
                 "the OpenPGP message has no integrity protection: the sender needs a current program"
             }
             Self::OpenpgpParameters => {
-                "the OpenPGP message has a version, cipher, mode or chunk size that is not supported: the sender has to use AES, in a current program"
+                "the OpenPGP message has a version, cipher, mode or chunk size that is not supported: \
+                 the sender has to use AES, in a current program"
             }
             Self::SignatureWouldBreak => {
-                "converting the content for SMTP would break its OpenPGP signature: the sender has to sign 7-bit text with CRLF line ends, or with gpg --textmode"
+                "converting the content for SMTP would break its OpenPGP signature: \
+                 the sender has to sign 7-bit text with CRLF line ends, or with gpg --textmode"
             }
         })
     }

@@ -38,10 +38,10 @@ impl Format {
         OsRng.fill_bytes(&mut random);
         let boundary = format!("=_{}", HEXLOWER.encode(&random));
         let head = format!(
-            "Content-Type: multipart/encrypted; protocol=\"application/pgp-encrypted\";\r\n\tboundary=\"{boundary}\"\r\n\r\n\
-         --{boundary}\r\nContent-Type: application/pgp-encrypted\r\n\r\nVersion: 1\r\n\r\n\
-         --{boundary}\r\nContent-Type: application/octet-stream; name=encrypted.asc\r\n\
-         Content-Disposition: inline; filename=encrypted.asc\r\n\r\n"
+            "Content-Type: multipart/encrypted; protocol=\"application/pgp-encrypted\";\r\n\
+             \tboundary=\"{boundary}\"\r\n\r\n--{boundary}\r\nContent-Type: application/pgp-encrypted\r\n\r\n\
+             Version: 1\r\n\r\n--{boundary}\r\nContent-Type: application/octet-stream; name=encrypted.asc\r\n\
+             Content-Disposition: inline; filename=encrypted.asc\r\n\r\n"
         );
         message.extend_from_slice(head.as_bytes());
         armor::encode(&packets, BlockType::Message, &mut message).ok_or_else(failed)?;

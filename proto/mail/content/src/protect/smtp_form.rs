@@ -165,11 +165,12 @@ mod tests {
                         --b\nContent-Type: application/x-gzip\n\n\x1f\x8b\n\n\
                         --b\n--b--\nbehind\n";
         let message = for_smtp(message, false).unwrap();
-        let expected = b"Content-Type: multipart/mixed; boundary=b\r\n\r\nfront\r\n--b\r\nContent-Type: text/plain\r\n\r\na\r\nb\r\n\
-                        --b\r\nContent-Type: image/png\r\nContent-Transfer-Encoding: base64\r\n\r\niQoNCgAN\r\n\r\n\
-                        --b\r\nContent-Type: message/rfc822\r\nContent-Transfer-Encoding: 8bit\r\n\r\nSubject: x\r\n\r\n\xfcber\r\n\
-                        --b\r\nContent-Type: application/x-gzip\r\nContent-Transfer-Encoding: base64\r\n\r\nH4sK\r\n\r\n\
-                        --b\r\n--b--\r\nbehind\r\n";
+        let expected = b"Content-Type: multipart/mixed; boundary=b\r\n\r\nfront\r\n--b\r\n\
+                         Content-Type: text/plain\r\n\r\na\r\nb\r\n--b\r\nContent-Type: image/png\r\n\
+                         Content-Transfer-Encoding: base64\r\n\r\niQoNCgAN\r\n\r\n--b\r\n\
+                         Content-Type: message/rfc822\r\nContent-Transfer-Encoding: 8bit\r\n\r\nSubject: x\r\n\r\n\
+                         \xfcber\r\n--b\r\nContent-Type: application/x-gzip\r\n\
+                         Content-Transfer-Encoding: base64\r\n\r\nH4sK\r\n\r\n--b\r\n--b--\r\nbehind\r\n";
         assert_eq!(message.escape_ascii().to_string(), expected.escape_ascii().to_string());
         assert_eq!(for_smtp(&message, false).unwrap(), message, "again");
     }
@@ -191,14 +192,16 @@ mod tests {
     fn signed_content_is_never_encoded_again() {
         let signed = |body: &str| {
             format!(
-                "Content-Type: multipart/signed; boundary=b\r\n\r\n--b\r\nContent-Transfer-Encoding: binary\r\n\r\n{body}\r\n--b--\r\n"
+                "Content-Type: multipart/signed; boundary=b\r\n\r\n--b\r\nContent-Transfer-Encoding: binary\r\n\r\n\
+                 {body}\r\n--b--\r\n"
             )
         };
         let clean = signed("a\r\nb");
         assert_eq!(text(clean.as_bytes()), clean);
         assert_eq!(for_smtp(signed("a\nb").as_bytes(), false), None);
-        let nested = "Content-Type: multipart/signed; boundary=o\r\n\r\n--o\r\nContent-Type: multipart/mixed; boundary=i\r\n\r\n\
-                      --i \r\n\r\na\r\n--i--\r\n--o\r\n\r\nsignature\r\n--o--";
+        let nested = "Content-Type: multipart/signed; boundary=o\r\n\r\n--o\r\n\
+                      Content-Type: multipart/mixed; boundary=i\r\n\r\n--i \r\n\r\na\r\n--i--\r\n--o\r\n\r\n\
+                      signature\r\n--o--";
         assert_eq!(text(nested.as_bytes()), nested);
         assert_eq!(for_smtp(b"Content-Transfer-Encoding: binary\r\n\r\na\n", true), None);
         assert_eq!(for_smtp(b"A: b\n\na\n", true).unwrap(), b"A: b\r\n\r\na\r\n");

@@ -88,8 +88,8 @@ fn rfc9580_sequoia_and_we_read_each_other_in_chunks() {
         sqop.write("content", content);
         let signature = sqop.run(&format!("sign {profile}"), "content");
         let signed = format!(
-            "From: court@law.example\r\nContent-Type: multipart/signed; protocol=\"application/pgp-signature\"; boundary=b\r\n\r\n\
-             --b\r\n{}\r\n--b\r\nContent-Type: application/pgp-signature\r\n\r\n{}\r\n--b--\r\n",
+            "From: court@law.example\r\nContent-Type: multipart/signed; protocol=\"application/pgp-signature\"; \
+             boundary=b\r\n\r\n--b\r\n{}\r\n--b\r\nContent-Type: application/pgp-signature\r\n\r\n{}\r\n--b--\r\n",
             str::from_utf8(content).unwrap(),
             str::from_utf8(&signature).unwrap()
         );

@@ -7,8 +7,8 @@ use crate::{
 use std::{fs, process::Command};
 use tempfile::TempDir;
 
-const MESSAGE: &str = "Received: from a by b\r\nFrom: alice@law.example\r\nSubject: Case 7\r\nContent-Type: text/html\r\n\r\n\
-                       <p>Dear court</p>\r\n-- \r\n.\r\n";
+const MESSAGE: &str = "Received: from a by b\r\nFrom: alice@law.example\r\nSubject: Case 7\r\n\
+                       Content-Type: text/html\r\n\r\n<p>Dear court</p>\r\n-- \r\n.\r\n";
 
 /// A temporary GnuPG home directory.
 pub(super) struct Gpg(TempDir);
@@ -163,9 +163,10 @@ fn gnupg_verifies_and_decrypts_our_messages_for_every_key_type() {
 
 /// Builds an encrypted message as mail programs do, with the subject inside.
 pub(super) fn pgp_mime(text: &[u8]) -> Vec<u8> {
-    let head = "From: bob@x.example\r\nSubject: ...\r\nMIME-Version: 1.0\r\nContent-Type: multipart/encrypted;\r\n \
-                protocol=\"application/pgp-encrypted\"; boundary=b\r\n\r\n--b\r\nContent-Type: application/pgp-encrypted\r\n\r\n\
-                Version: 1\r\n\r\n--b\r\nContent-Type: application/octet-stream\r\n\r\n";
+    let head = "From: bob@x.example\r\nSubject: ...\r\nMIME-Version: 1.0\r\n\
+                Content-Type: multipart/encrypted;\r\n protocol=\"application/pgp-encrypted\"; boundary=b\r\n\r\n\
+                --b\r\nContent-Type: application/pgp-encrypted\r\n\r\nVersion: 1\r\n\r\n--b\r\n\
+                Content-Type: application/octet-stream\r\n\r\n";
     let text = String::from_utf8(text.to_vec()).unwrap().replace('\n', "\r\n");
     format!("{head}{text}\r\n--b--\r\n").into_bytes()
 }

@@ -63,7 +63,8 @@ fn a_certificate_that_only_travels_with_a_signature_is_not_learnt() {
     let whole = String::from_utf8(ours.signed("pat", "pat", "")).unwrap();
     assert!(ours.learnt(whole.replace("Dear", "Deer").as_bytes()).is_none());
     let wrapped = format!(
-        "From: pat@lab.example\r\nContent-Type: multipart/mixed; boundary=x\r\n\r\n--x\r\n{whole}\r\n--x\r\n\r\nmore\r\n--x--\r\n"
+        "From: pat@lab.example\r\nContent-Type: multipart/mixed; boundary=x\r\n\r\n--x\r\n{whole}\r\n--x\r\n\r\n\
+         more\r\n--x--\r\n"
     );
     assert!(ours.learnt(wrapped.as_bytes()).is_none());
 

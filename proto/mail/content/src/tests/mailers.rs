@@ -15,17 +15,20 @@ const SIGNED: [Mailer; 5] = [
     Mailer {
         name: "Thunderbird",
         content: "Content-Type: multipart/mixed; boundary=\"------------0ZQk8Wv2\"\n\n--------------0ZQk8Wv2\n\
-                  Content-Type: text/plain; charset=UTF-8; format=flowed\nContent-Transfer-Encoding: base64\n\nRGVhciBjb3VydA==\n\n\
-                  --------------0ZQk8Wv2--\n",
+                  Content-Type: text/plain; charset=UTF-8; format=flowed\nContent-Transfer-Encoding: base64\n\n\
+                  RGVhciBjb3VydA==\n\n--------------0ZQk8Wv2--\n",
         message: "Message-ID: <9f0c@law.example>\nDate: Mon, 21 Dec 2026 09:12:44 +0100\nMIME-Version: 1.0\n\
                   User-Agent: Mozilla Thunderbird\nContent-Language: en-US\nTo: clerk@court.example\n\
-                  From: Alice <alice@law.example>\nAutocrypt: addr=alice@law.example; keydata=\n xjMEZ4uF4BYJKwYBBAHaRw8BAQdA\n\
-                  Subject: Case 7\nContent-Type: multipart/signed; protocol=\"application/pkcs7-signature\"; micalg=sha-256; \
+                  From: Alice <alice@law.example>\nAutocrypt: addr=alice@law.example; keydata=\n \
+                  xjMEZ4uF4BYJKwYBBAHaRw8BAQdA\nSubject: Case 7\n\
+                  Content-Type: multipart/signed; protocol=\"application/pkcs7-signature\"; micalg=sha-256; \
                   boundary=\"------------ms050507080600030804010607\"\n\n\
-                  This is a cryptographically signed message in MIME format.\n\n--------------ms050507080600030804010607\nCONTENT\n\
-                  --------------ms050507080600030804010607\nContent-Type: application/pkcs7-signature; name=\"smime.p7s\"\n\
-                  Content-Transfer-Encoding: base64\nContent-Disposition: attachment; filename=\"smime.p7s\"\n\
-                  Content-Description: S/MIME Cryptographic Signature\n\nOBJECT\n--------------ms050507080600030804010607--\n",
+                  This is a cryptographically signed message in MIME format.\n\n\
+                  --------------ms050507080600030804010607\nCONTENT\n--------------ms050507080600030804010607\n\
+                  Content-Type: application/pkcs7-signature; name=\"smime.p7s\"\nContent-Transfer-Encoding: base64\n\
+                  Content-Disposition: attachment; filename=\"smime.p7s\"\n\
+                  Content-Description: S/MIME Cryptographic Signature\n\nOBJECT\n\
+                  --------------ms050507080600030804010607--\n",
     },
     Mailer {
         name: "Outlook",
@@ -37,37 +40,40 @@ const SIGNED: [Mailer; 5] = [
                   ------=_NextPart_001_0011_01DC725F.8E1A2B30--\n",
         message: "From: \"Alice (Law)\" <alice@law.example>\nTo: \"'Clerk'\" <clerk@court.example>\nSubject: Case 7\n\
                   Date: Mon, 21 Dec 2026 09:12:44 +0100\nMessage-ID: <000f01dc725f$8e1a2b30$aa4e8190$@law.example>\n\
-                  MIME-Version: 1.0\nContent-Type: multipart/signed;\n\tprotocol=\"application/x-pkcs7-signature\";\n\t\
-                  micalg=2.16.840.1.101.3.4.2.1;\n\tboundary=\"----=_NextPart_000_0010_01DC725F.8E1A2B30\"\n\
+                  MIME-Version: 1.0\nContent-Type: multipart/signed;\n\tprotocol=\"application/x-pkcs7-signature\";\n\
+                  \tmicalg=2.16.840.1.101.3.4.2.1;\n\tboundary=\"----=_NextPart_000_0010_01DC725F.8E1A2B30\"\n\
                   X-Mailer: Microsoft Outlook 16.0\nThread-Index: AdxyXx+q\nContent-Language: en-us\n\n\
                   This is a multipart message in MIME format.\n\n------=_NextPart_000_0010_01DC725F.8E1A2B30\nCONTENT\n\
-                  ------=_NextPart_000_0010_01DC725F.8E1A2B30\nContent-Type: application/pkcs7-signature;\n\tname=\"smime.p7s\"\n\
-                  Content-Transfer-Encoding: base64\nContent-Disposition: attachment;\n\tfilename=\"smime.p7s\"\n\nOBJECT\n\
-                  ------=_NextPart_000_0010_01DC725F.8E1A2B30--\n",
+                  ------=_NextPart_000_0010_01DC725F.8E1A2B30\nContent-Type: application/pkcs7-signature;\n\
+                  \tname=\"smime.p7s\"\nContent-Transfer-Encoding: base64\nContent-Disposition: attachment;\n\
+                  \tfilename=\"smime.p7s\"\n\nOBJECT\n------=_NextPart_000_0010_01DC725F.8E1A2B30--\n",
     },
     Mailer {
         name: "Apple Mail",
-        content: "Content-Transfer-Encoding: quoted-printable\nContent-Type: text/plain;\n\tcharset=utf-8\n\nDear court=\n\n",
-        message: "From: Alice <alice@law.example>\nContent-Type: multipart/signed;\n\t\
-                  boundary=\"Apple-Mail=_0D9A7C31-5E0B-4C9E-9C55-6A2C0B7F1E42\";\n\tprotocol=\"application/pkcs7-signature\";\n\t\
-                  micalg=sha-256\nMime-Version: 1.0 (Mac OS X Mail 16.0 \\(3826.700.81\\))\nSubject: Case 7\n\
+        content: "Content-Transfer-Encoding: quoted-printable\nContent-Type: text/plain;\n\tcharset=utf-8\n\n\
+                  Dear court=\n\n",
+        message: "From: Alice <alice@law.example>\nContent-Type: multipart/signed;\n\
+                  \tboundary=\"Apple-Mail=_0D9A7C31-5E0B-4C9E-9C55-6A2C0B7F1E42\";\n\
+                  \tprotocol=\"application/pkcs7-signature\";\n\tmicalg=sha-256\n\
+                  Mime-Version: 1.0 (Mac OS X Mail 16.0 \\(3826.700.81\\))\nSubject: Case 7\n\
                   Message-Id: <7B1C@law.example>\nDate: Mon, 21 Dec 2026 09:12:44 +0100\nTo: clerk@court.example\n\
-                  X-Mailer: Apple Mail (2.3826.700.81)\n\n\n--Apple-Mail=_0D9A7C31-5E0B-4C9E-9C55-6A2C0B7F1E42\nCONTENT\n\
-                  --Apple-Mail=_0D9A7C31-5E0B-4C9E-9C55-6A2C0B7F1E42\nContent-Disposition: attachment;\n\tfilename=smime.p7s\n\
-                  Content-Type: application/pkcs7-signature;\n\tname=smime.p7s\nContent-Transfer-Encoding: base64\n\nOBJECT\n\
-                  --Apple-Mail=_0D9A7C31-5E0B-4C9E-9C55-6A2C0B7F1E42--\n",
+                  X-Mailer: Apple Mail (2.3826.700.81)\n\n\n--Apple-Mail=_0D9A7C31-5E0B-4C9E-9C55-6A2C0B7F1E42\n\
+                  CONTENT\n--Apple-Mail=_0D9A7C31-5E0B-4C9E-9C55-6A2C0B7F1E42\nContent-Disposition: attachment;\n\
+                  \tfilename=smime.p7s\nContent-Type: application/pkcs7-signature;\n\tname=smime.p7s\n\
+                  Content-Transfer-Encoding: base64\n\nOBJECT\n--Apple-Mail=_0D9A7C31-5E0B-4C9E-9C55-6A2C0B7F1E42--\n",
     },
     Mailer {
         name: "without micalg and parameters in capitals",
         content: "Content-Type: text/plain\n\nDear court\n",
-        message: "From: alice@law.example\nContent-Type: MULTIPART/Signed; BOUNDARY=b; PROTOCOL=\"APPLICATION/PKCS7-SIGNATURE\"\n\n\
-                  --b\nCONTENT\n--b\nContent-Type: Application/X-PKCS7-Signature; name=smime.p7s\nContent-Transfer-Encoding: BASE64\n\n\
+        message: "From: alice@law.example\nContent-Type: MULTIPART/Signed; BOUNDARY=b; \
+                  PROTOCOL=\"APPLICATION/PKCS7-SIGNATURE\"\n\n--b\nCONTENT\n--b\n\
+                  Content-Type: Application/X-PKCS7-Signature; name=smime.p7s\nContent-Transfer-Encoding: BASE64\n\n\
                   OBJECT\n--b--\n",
     },
     Mailer {
         name: "protected header fields",
-        content: "Content-Type: text/plain; charset=us-ascii; hp=\"clear\"\nFrom: Alice <alice@law.example>\nSubject: Case 7\n\
-                  \nDear court\n",
+        content: "Content-Type: text/plain; charset=us-ascii; hp=\"clear\"\nFrom: Alice <alice@law.example>\n\
+                  Subject: Case 7\n\nDear court\n",
         message: "From: Alice\n <alice@law.example>\nSubject: Case 7\nContent-Type: multipart/signed; boundary=b;\n \
                   protocol=\"application/pkcs7-signature\"; micalg=\"sha-256\"\n\n--b\nCONTENT\n--b\n\
                   Content-Type: application/pkcs7-signature\nContent-Transfer-Encoding: base64\n\nOBJECT\n--b--\n",
@@ -139,8 +145,9 @@ fn encrypted_and_opaque_signed_messages_of_mail_programs_are_recognised() {
         (
             "Outlook",
             encrypted,
-            "MIME-Version: 1.0\nContent-Type: application/x-pkcs7-mime;\n\tsmime-type=enveloped-data;\n\tname=\"smime.p7m\"\n\
-             Content-Transfer-Encoding: base64\nContent-Disposition: attachment;\n\tfilename=\"smime.p7m\"\n",
+            "MIME-Version: 1.0\nContent-Type: application/x-pkcs7-mime;\n\tsmime-type=enveloped-data;\n\
+             \tname=\"smime.p7m\"\nContent-Transfer-Encoding: base64\nContent-Disposition: attachment;\n\
+             \tfilename=\"smime.p7m\"\n",
         ),
         (
             "Apple Mail",
@@ -152,8 +159,9 @@ fn encrypted_and_opaque_signed_messages_of_mail_programs_are_recognised() {
         (
             "Outlook without clear text",
             signed,
-            "MIME-Version: 1.0\nContent-Type: application/x-pkcs7-mime;\n\tsmime-type=signed-data;\n\tname=\"smime.p7m\"\n\
-             Content-Transfer-Encoding: base64\nContent-Disposition: attachment;\n\tfilename=\"smime.p7m\"\n",
+            "MIME-Version: 1.0\nContent-Type: application/x-pkcs7-mime;\n\tsmime-type=signed-data;\n\
+             \tname=\"smime.p7m\"\nContent-Transfer-Encoding: base64\nContent-Disposition: attachment;\n\
+             \tfilename=\"smime.p7m\"\n",
         ),
         (
             "an old Outlook",

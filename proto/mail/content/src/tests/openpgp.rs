@@ -83,8 +83,9 @@ fn encryption_without_integrity_protection_is_weak() {
         let findings = found("From: a@b.example\n\n", text.as_bytes(), &trust());
         assert_eq!((findings[0].kind, findings[0].encrypted), (ContentFormat::Openpgp, encrypted));
         let mime = format!(
-            "Content-Type: multipart/encrypted; protocol=\"application/pgp-encrypted\"; boundary=b\n\n\
-             --b\nContent-Type: application/pgp-encrypted\n\nVersion: 1\n\n--b\nContent-Type: application/octet-stream\n\n{text}\n--b--\n"
+            "Content-Type: multipart/encrypted; protocol=\"application/pgp-encrypted\"; boundary=b\n\n--b\n\
+             Content-Type: application/pgp-encrypted\n\nVersion: 1\n\n--b\nContent-Type: application/octet-stream\n\n\
+             {text}\n--b--\n"
         );
         assert_eq!(found("", mime.as_bytes(), &trust())[0].encrypted, encrypted);
     }

@@ -79,7 +79,8 @@ impl Openssl {
         };
         self.run(&format!("genpkey -algorithm {kind} {option} -out {name}.key"));
         let request = format!(
-            "req -x509 -new -config config -extensions {extensions} -key {name}.key -out {name}.pem -days 3650 -subj /CN={name} {}",
+            "req -x509 -new -config config -extensions {extensions} -key {name}.key -out {name}.pem -days \
+             3650 -subj /CN={name} {}",
             more.join(" ")
         );
         let address = format!("{}@law.example", name.split('-').next().unwrap());
@@ -98,7 +99,8 @@ impl Openssl {
         self.write(&format!("{name}.key"), &self.read(&format!("{key}.key")));
         let by = if issuer == name { String::new() } else { format!("-CA {issuer}.pem -CAkey {issuer}.key") };
         self.run(&format!(
-            "req -x509 -new -config issue -extensions it -key {name}.key -out {name}.pem -days 365 -subj /O=Law/CN={name} {by} {more}"
+            "req -x509 -new -config issue -extensions it -key {name}.key -out {name}.pem -days 365 -subj \
+             /O=Law/CN={name} {by} {more}"
         ));
     }
 

@@ -43,7 +43,8 @@ fn a_message_with_the_algorithms_of_today_passes() {
         let message = |text: &str| {
             format!(
                 "-----BEGIN PRIVACY-ENHANCED MESSAGE-----\nProc-Type: 4,MIC-CLEAR\nContent-Domain: RFC822\n\
-                 Originator-Certificate:\n {}\nMIC-Info: {mic},\n {}\n\n{text}\n-----END PRIVACY-ENHANCED MESSAGE-----\n",
+                 Originator-Certificate:\n {}\nMIC-Info: {mic},\n {}\n\n{text}\n\
+                 -----END PRIVACY-ENHANCED MESSAGE-----\n",
                 base64("der"),
                 base64("signature")
             )

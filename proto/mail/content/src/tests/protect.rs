@@ -2,7 +2,8 @@
 use super::{found, now, one, openssl::Openssl};
 use crate::{Encrypted, Recipients, Signed, SigningKey, Trust, encrypt, sign};
 
-const MESSAGE: &str = "From: alice@law.example\r\nMIME-Version: 1.0\r\nSubject: Case 7\r\ncontent-type: text/html;\r\n\tcharset=utf-8\r\n\r\n<p>Dear court</p>\r\n.\r\n";
+const MESSAGE: &str = "From: alice@law.example\r\nMIME-Version: 1.0\r\nSubject: Case 7\r\ncontent-type: text/html;\r\n\
+                       \tcharset=utf-8\r\n\r\n<p>Dear court</p>\r\n.\r\n";
 
 fn key(openssl: &Openssl, name: &str) -> SigningKey {
     let read = |file: String| openssl.read(&file);
@@ -28,8 +29,8 @@ fn openssl_takes_what_we_sign_with_every_kind_of_key() {
             openssl.write("signed", &signed);
             openssl.run("cms -verify -in signed -CAfile root.pem -out content");
             let content = openssl.read("content");
-            let expected = "From: alice@law.example\r\nSubject: Case 7\r\ncontent-type: text/html;\r\n\tcharset=utf-8;\r\n\t\
-                            hp=\"clear\"\r\n\r\n<p>Dear court</p>\r\n.\r\n";
+            let expected = "From: alice@law.example\r\nSubject: Case 7\r\ncontent-type: text/html;\r\n\
+                            \tcharset=utf-8;\r\n\thp=\"clear\"\r\n\r\n<p>Dear court</p>\r\n.\r\n";
             assert_eq!(String::from_utf8(content).unwrap(), expected, "{name}");
         }
     }

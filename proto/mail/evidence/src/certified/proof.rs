@@ -365,7 +365,8 @@ pub fn verify(
     let signers = if is_restored { keys } else { &own };
     let Some((head, head_key)) = note::open(&proof.checkpoint, signers) else {
         return invalid(if is_restored {
-            "the head of the log is signed with none of the keys that are trusted: the cluster was restored, and has a new one"
+            "the head of the log is signed with none of the keys that are trusted: \
+             the cluster was restored, and has a new one"
         } else {
             "the head of the log is not signed with the key of the offer"
         });

@@ -126,7 +126,8 @@ async fn mail_is_rejected_if_neither_spf_nor_dkim_aligns_with_its_author() {
     }
     let text = world.check(ELSEWHERE, "eve@other.example", &good).await;
     let text: String = text.findings.iter().map(ToString::to_string).collect();
-    let start = ";\r\n\tspf=pass\r\n\tsmtp.mailfrom=other.example;\r\n\tdkim=pass\r\n\theader.d=bank.example\r\n\theader.s=e1\r\n\t";
+    let start = ";\r\n\tspf=pass\r\n\tsmtp.mailfrom=other.example;\r\n\tdkim=pass\r\n\theader.d=bank.example\r\n\
+                 \theader.s=e1\r\n\t";
     let end = ";\r\n\tdmarc=pass\r\n\theader.from=bank.example\r\n\tpolrec.p=reject";
     assert!(text.starts_with(start) && text.ends_with(end), "{text}");
 }

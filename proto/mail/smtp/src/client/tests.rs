@@ -501,7 +501,10 @@ proptest! {
                 match a {
                     Action::Send(b) if !tls => {
                         let line = String::from_utf8(b.to_vec()).unwrap();
-                        prop_assert!(["EHLO us.example\r\n", "STARTTLS\r\n", "QUIT\r\n"].contains(&line.as_str()), "{line}");
+                        prop_assert!(
+                            ["EHLO us.example\r\n", "STARTTLS\r\n", "QUIT\r\n"].contains(&line.as_str()),
+                            "{line}"
+                        );
                     }
                     Action::StartTls => { tls = true; s.tls_established(); }
                     Action::Ready => s.begin(mail(&["a@x.example"])),

@@ -212,11 +212,13 @@ fn the_tls_handshake_resets_the_session() {
 fn a_pipelined_transaction_is_answered_in_order() {
     let mut p = Peer::authenticated();
     let output = p.send(
-        "MAIL FROM:<a@b.example> SIZE=10 BODY=8BITMIME\r\nRCPT TO:<c@d.example>\r\nRCPT TO:<\"x y\"@d.example>\r\nDATA\r\n",
+        "MAIL FROM:<a@b.example> SIZE=10 BODY=8BITMIME\r\nRCPT TO:<c@d.example>\r\nRCPT TO:<\"x y\"@d.example>\r\n\
+         DATA\r\n",
     );
     assert_eq!(
         output,
-        "250 2.1.0 Sender ok\r\n250 2.1.5 Recipient ok\r\n250 2.1.5 Recipient ok\r\n354 End data with <CR><LF>.<CR><LF>\r\n"
+        "250 2.1.0 Sender ok\r\n250 2.1.5 Recipient ok\r\n250 2.1.5 Recipient ok\r\n\
+         354 End data with <CR><LF>.<CR><LF>\r\n"
     );
     let output = p.send("Subject: x\r\n\r\n..dot\r\n.\r\nQUIT\r\n");
     assert!(output.starts_with("250 2.0.0 Accepted ") && output.ends_with("221 2.0.0 Bye\r\n"), "{output}");

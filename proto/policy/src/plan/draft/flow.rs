@@ -57,7 +57,8 @@ impl Draft {
         }
     }
 
-    /// Applies the `matches` to the `envelope` of a message of `size` bytes. `rewrite` is empty if that action was withheld.
+    /// Applies the `matches` to the `envelope` of a message of `size` bytes. `rewrite` is empty if that action was
+    /// withheld.
     pub fn apply_flow<'a>(
         &self,
         policy: &PolicySnapshot,

@@ -37,8 +37,8 @@ pub(crate) fn hints(submitter: &v1::SubmitterDocument, policy: &PolicySnapshot) 
     }
     if policy.domains().iter().next().is_some() && !policy.has_tenant_routes() {
         out.push(
-            "tenant: no route has tenant: true, so a stranger's mail reaches the tenant with the fields that it trusts, \
-             and a loop is found late"
+            "tenant: no route has tenant: true, so a stranger's mail reaches the tenant with the fields that it \
+             trusts, and a loop is found late"
                 .to_owned(),
         );
     }

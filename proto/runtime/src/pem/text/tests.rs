@@ -36,8 +36,9 @@ fn all_certificates_are_read_whatever_is_around_them() {
     let lines = format!("{first}\n{second}\n");
     let bom = "\u{feff}";
     let s_client = format!(
-        "CONNECTED(00000003)\n---\nCertificate chain\n 0 s:CN = mx.example\n   i:CN = mx.example\n{first}\n 1 s:CN = b\n\
-         {second}\n---\nServer certificate\nsubject=CN = mx.example\n---\nSSL handshake has read 1474 bytes\n"
+        "CONNECTED(00000003)\n---\nCertificate chain\n 0 s:CN = mx.example\n   i:CN = mx.example\n\
+         {first}\n 1 s:CN = b\n{second}\n---\nServer certificate\nsubject=CN = mx.example\n---\n\
+         SSL handshake has read 1474 bytes\n"
     );
     let bag = "Bag Attributes\n    localKeyID: CB 58 32 3D \nsubject=CN = mx.example\n";
     let texts: [(&str, Vec<u8>); 17] = [

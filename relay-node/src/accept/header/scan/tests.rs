@@ -12,7 +12,8 @@ fn count(pieces: &[&[u8]]) -> u32 {
 
 #[test]
 fn only_received_fields_of_the_header_count() {
-    let text = b"Received: a\r\n\tfolded received: no\r\nRECEIVED: b\r\nReceived-SPF: no\r\nX: Received: no\r\n\r\nReceived: no\r\n";
+    let text = b"Received: a\r\n\tfolded received: no\r\nRECEIVED: b\r\nReceived-SPF: no\r\nX: Received: no\r\n\r\n\
+                 Received: no\r\n";
     assert_eq!(count(&[text]), 2);
     for cut in 0..text.len() {
         assert_eq!(count(&[&text[..cut], &text[cut..]]), 2, "cut at {cut}");

@@ -19,7 +19,8 @@ const COOKIE: &str = "__Secure-pickup";
 const PROTECTION: [(&str, &str); 6] = [
     (
         "content-security-policy",
-        "default-src 'none'; style-src 'self'; frame-src 'self'; form-action 'self'; frame-ancestors 'none'; base-uri 'none'",
+        "default-src 'none'; style-src 'self'; frame-src 'self'; form-action 'self'; frame-ancestors 'none'; \
+         base-uri 'none'",
     ),
     ("cache-control", "no-store"),
     ("referrer-policy", "no-referrer"),

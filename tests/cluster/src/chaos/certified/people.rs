@@ -52,11 +52,10 @@ impl People {
     pub(super) fn policy(&self, cluster: &Cluster) -> String {
         let sink = cluster.sink.address();
         format!(
-            "{}---\nkind: Domain\nname: {PARTNER}\nrecipients: any\ncertified: accept\n---\n\
-             kind: DkimKey\nname: {PARTNER}\nkeys: [{{ selector: s1 }}]\n---\n\
-             kind: Content\nname: people\nfrom: '@{PEOPLE}'\nto: '@{SERVED}'\nsigned: smime\notherwise: tag\n\
-             trust:\n  rootsPem: |\n    {}\n---\n\
-             kind: Destination\nname: {SILENT}\nroute: {{ host: {}, port: {} }}\nretry: {{ delays: [1s], lifetime: 30s }}\n",
+            "{}---\nkind: Domain\nname: {PARTNER}\nrecipients: any\ncertified: accept\n---\nkind: DkimKey\n\
+             name: {PARTNER}\nkeys: [{{ selector: s1 }}]\n---\nkind: Content\nname: people\nfrom: '@{PEOPLE}'\n\
+             to: '@{SERVED}'\nsigned: smime\notherwise: tag\ntrust:\n  rootsPem: |\n    {}\n---\nkind: Destination\n\
+             name: {SILENT}\nroute: {{ host: {}, port: {} }}\nretry: {{ delays: [1s], lifetime: 30s }}\n",
             demo(sink, "[1s]"),
             self.authority.pem.replace('\n', "\n    "),
             sink.ip(),

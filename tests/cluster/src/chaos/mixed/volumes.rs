@@ -343,8 +343,8 @@ impl Run {
         let sender = sender.filter(|_| halves > 0);
         let sender = sender.ok_or(NoEffect("no snapshot was on its way"))?;
         Ok(format!(
-            "{name}, {sender} killed while it sent a snapshot, then power lost {losses} times ({halves} with a snapshot on its \
-             way, {gone} bytes gone, {finished} installs finished at a start)"
+            "{name}, {sender} killed while it sent a snapshot, then power lost {losses} times ({halves} with a \
+             snapshot on its way, {gone} bytes gone, {finished} installs finished at a start)"
         ))
     }
 }

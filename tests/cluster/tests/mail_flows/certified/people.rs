@@ -22,8 +22,9 @@ impl KeyFolder {
             .run("openssl req -x509 -newkey rsa:2048 -nodes -keyout root.key -out root.pem -days 9 -subj /CN=Issuer")?;
         for name in ["ann", "ben", "cid"] {
             folder.run(&format!(
-                "openssl req -x509 -CA root.pem -CAkey root.key -newkey rsa:2048 -nodes -keyout {name}.key -out {name}.crt \
-                 -days 9 -subj /CN={name} -addext subjectAltName=email:{name}@{PEOPLE} -addext basicConstraints=CA:FALSE"
+                "openssl req -x509 -CA root.pem -CAkey root.key -newkey rsa:2048 -nodes -keyout {name}.key -out \
+                 {name}.crt -days 9 -subj /CN={name} -addext subjectAltName=email:{name}@{PEOPLE} -addext \
+                 basicConstraints=CA:FALSE"
             ))?;
             let both = [folder.read(&format!("{name}.key"))?, folder.read(&format!("{name}.crt"))?];
             folder.write(&format!("{name}.pem"), &both.concat())?;
@@ -125,8 +126,9 @@ impl KeyFolder {
         let signature = self.gpg(&format!("--armor --digest-algo SHA512 --detach-sign --output - {name}.part"))?;
         let signature = String::from_utf8(signature)?.replace('\n', "\r\n");
         Ok(format!(
-            "MIME-Version: 1.0\r\nContent-Type: multipart/signed; micalg=pgp-sha512;\r\n\tprotocol=\"application/pgp-signature\"; \
-             boundary=b\r\n\r\n--b\r\n{part}\r\n--b\r\nContent-Type: application/pgp-signature\r\n\r\n{signature}\r\n--b--\r\n"
+            "MIME-Version: 1.0\r\nContent-Type: multipart/signed; micalg=pgp-sha512;\r\n\
+             \tprotocol=\"application/pgp-signature\"; boundary=b\r\n\r\n--b\r\n{part}\r\n--b\r\n\
+             Content-Type: application/pgp-signature\r\n\r\n{signature}\r\n--b--\r\n"
         ))
     }
 }
@@ -168,8 +170,8 @@ pub(super) async fn policy(cluster: &Cluster, folder: &KeyFolder) -> Result<()> 
         |file: &str| -> Result<String> { Ok(String::from_utf8(folder.read(file)?)?.replace('\n', "\n    ")) };
     let sink = cluster.sink.address();
     let text = format!(
-        "kind: Content\nname: people\nfrom: '@{PEOPLE}'\nto: '@{SERVED}'\nsigned: [smime, openpgp]\notherwise: tag\ntrust:\n  \
-         rootsPem: |\n    {}\n  openpgpKeys: |\n    {}\n---\nkind: Destination\nname: {SILENT}\n\
+        "kind: Content\nname: people\nfrom: '@{PEOPLE}'\nto: '@{SERVED}'\nsigned: [smime, openpgp]\notherwise: tag\n\
+         trust:\n  rootsPem: |\n    {}\n  openpgpKeys: |\n    {}\n---\nkind: Destination\nname: {SILENT}\n\
          route: {{ host: {}, port: {} }}\nretry: {{ delays: [1s], lifetime: 12s }}\n",
         indented("root.pem")?,
         indented("dora.asc")?,

@@ -133,8 +133,9 @@ impl<'a> Comparison<'a> {
         }
     }
 
-    /// Returns a fact that the history lacks, and on which it depends whether the change matters to the mail. A fact that both
-    /// policies need for the same rule has the same effect on both, but that effect may be to decide before the change does.
+    /// Returns a fact that the history lacks, and on which it depends whether the change matters to the mail. A fact
+    /// that both policies need for the same rule has the same effect on both, but that effect may be to decide before
+    /// the change does.
     fn unknown(&self, mail: &Mail<'_>, both: [&Explanation; 2], looks_same: bool) -> Option<String> {
         let user = mail.question.user.as_ref();
         if let Some(name) = user.filter(|name| self.with_fewer_logins.contains(*name)) {

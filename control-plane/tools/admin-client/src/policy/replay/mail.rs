@@ -26,7 +26,8 @@ impl Mail<'_> {
     }
 }
 
-/// Returns one mail for each recipient that the client named. `policy` tells aliases from what other servers wrote into ORCPT.
+/// Returns one mail for each recipient that the client named. `policy` tells aliases from what other servers wrote into
+/// ORCPT.
 pub(super) fn of<'a>(message: &'a v1::MessageSummary, policy: &PolicySnapshot) -> Vec<Mail<'a>> {
     let reception = message.reception.as_ref();
     let sender = reception.map(|r| &r.original_sender).filter(|sender| !sender.is_empty());
@@ -75,7 +76,8 @@ pub(super) fn of<'a>(message: &'a v1::MessageSummary, policy: &PolicySnapshot) -
         .collect()
 }
 
-/// Returns the results of the recorded `checks` as rules see them: one for each method, or none if the mail was not checked.
+/// Returns the results of the recorded `checks` as rules see them: one for each method, or none if the mail was not
+/// checked.
 fn results(checks: &[v1::MailCheck]) -> Vec<(&str, &str)> {
     let result = |method: &'static str| {
         let all = checks.iter().filter(|check| check.method == method);

@@ -194,7 +194,8 @@ impl Domains {
                 Class::VirtualAlias => Delivery::Refused,
                 _ if self.forwarding_host.as_ref() == Some(name) => {
                     let note = format!(
-                        "Only the aliases of {name} are served. If other accounts of this machine get mail, give each an alias."
+                        "Only the aliases of {name} are served. \
+                         If other accounts of this machine get mail, give each an alias."
                     );
                     report.needs_step(&domain.origin, &note);
                     Delivery::Refused

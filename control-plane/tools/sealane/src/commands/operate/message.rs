@@ -232,8 +232,16 @@ pub(crate) fn deliveries(m: &v1::MessageHistory) -> String {
 
 pub(crate) fn reply_json(reply: Option<&v1::Reply>) -> Value {
     reply.map_or(Value::Null, |r| {
-        json!({ "code": r.code, "enhanced": r.enhanced, "text": r.text, "remote": r.remote, "tlsRow": r.tls_row, "protection": r.protection, "quarantine": r.quarantine,
-            "handling": r.handling.as_deref().map(handling::to_json) })
+        json!({
+            "code": r.code,
+            "enhanced": r.enhanced,
+            "text": r.text,
+            "remote": r.remote,
+            "tlsRow": r.tls_row,
+            "protection": r.protection,
+            "quarantine": r.quarantine,
+            "handling": r.handling.as_deref().map(handling::to_json),
+        })
     })
 }
 
@@ -242,6 +250,27 @@ fn tls_json(tls: Option<&v1::TlsFacts>) -> Value {
         json!({ "version": t.version, "cipher": t.cipher, "group": t.group, "serverName": t.server_name,
             "verification": t.verification,
             "certificateSha256": data_encoding::HEXLOWER.encode(&t.peer_certificate_sha256) })
+    })
+}
+
+fn entry_json(entry: &v1::EntryRecord) -> Value {
+    let content = entry.content.iter().map(|c| handling::content_json(c, entry.is_planned(c)));
+    json!({
+        "listener": entry.listener,
+        "peer": entry.peer,
+        "helo": entry.helo,
+        "submitter": entry.submitter,
+        "user": entry.user,
+        "rule": entry.rule,
+        "accessRules": entry.access_rules,
+        "policyRevision": entry.policy_revision,
+        "flowRules": entry.flow_rules(),
+        "withheld": entry.withheld_actions(),
+        "originalSender": entry.original_sender(),
+        "relay": entry.relay,
+        "tls": tls_json(entry.tls.as_ref()),
+        "checks": entry.checks.iter().map(handling::check_json).collect::<Vec<_>>(),
+        "content": content.collect::<Vec<_>>(),
     })
 }
 
@@ -269,14 +298,7 @@ pub(crate) fn to_json(m: &v1::MessageHistory) -> Value {
         "expiresAt": when(m.expires_at_ms), "hold": m.hold,
         "endedBy": m.ended_by.as_ref().map(|a| json!({ "actor": a.actor, "action": a.action })),
         "traceparent": m.trace.as_ref().map(|t| &t.traceparent),
-        "entry": { "listener": entry.listener, "peer": entry.peer, "helo": entry.helo, "submitter": entry.submitter,
-            "user": entry.user,
-            "rule": entry.rule, "accessRules": entry.access_rules, "policyRevision": entry.policy_revision,
-            "flowRules": entry.flow_rules(), "withheld": entry.withheld_actions(), "originalSender": entry.original_sender(),
-            "relay": entry.relay,
-            "tls": tls_json(entry.tls.as_ref()),
-            "checks": entry.checks.iter().map(handling::check_json).collect::<Vec<_>>(),
-            "content": entry.content.iter().map(|c| handling::content_json(c, entry.is_planned(c))).collect::<Vec<_>>() },
+        "entry": entry_json(&entry),
         "recipients": recipients.collect::<Vec<_>>(),
         "notDelivered": attempts.collect::<Vec<_>>(), "moreLeftOut": m.more_steps,
         "subject": entry.subject, "forgottenRecipients": m.forgotten_recipients(),

@@ -265,21 +265,23 @@ impl RestoreJob {
 fn check(header: &v1::BackupHeader, status: &v1::ClusterStatusReply, shards: u32) -> anyhow::Result<()> {
     if status.cluster_id == header.cluster_id {
         bail!(
-            "cluster {} is the one that the backup was made of: restore into a fresh one (empty volumes, newly bootstrapped)",
+            "cluster {} is the one that the backup was made of: restore into a fresh one (empty \
+             volumes, newly bootstrapped)",
             header.cluster_id
         );
     }
     if status.policy_revision != 0 && status.restore_state() == State::Unspecified {
         bail!(
-            "{NOT_FRESH}: the cluster is in use: its policy is at revision {}. If `sealane setup` has just made it, stop both services, \
-             empty dataDir, remove /etc/sealane/control-plane.yaml, and run: sealane setup --hostname NAME --restore FILE",
+            "{NOT_FRESH}: the cluster is in use: its policy is at revision {}. If `sealane setup` has just made it, \
+             stop both services, empty dataDir, remove /etc/sealane/control-plane.yaml, and run: \
+             sealane setup --hostname NAME --restore FILE",
             status.policy_revision
         );
     }
     if shards < header.shards {
         bail!(
-            "the backup has {} shards, this cluster has {shards}: message ids carry their shard. Bootstrap a cluster with \
-             cluster.shards: {} or more",
+            "the backup has {} shards, this cluster has {shards}: message ids carry their shard. \
+             Bootstrap a cluster with cluster.shards: {} or more",
             header.shards,
             header.shards
         );
@@ -301,7 +303,8 @@ async fn check_versions(connection: &Connection, summary: &BackupSummary) -> any
             AcmeClient::new(c).get_state(request).await
         });
         state.await.context(
-            "not restored: the backup has an ACME key, which needs cluster version 6, and the node did not answer an ACME call; upgrade it if it is older",
+            "not restored: the backup has an ACME key, which needs cluster version 6, \
+             and the node did not answer an ACME call; upgrade it if it is older",
         )?;
     }
     if summary.revoked_api_keys.is_some() {
@@ -311,7 +314,8 @@ async fn check_versions(connection: &Connection, summary: &BackupSummary) -> any
             PolicyClient::new(c).list_revoked_api_keys(request).await
         });
         list.await.context(
-            "not restored: the backup has revoked API keys, which need cluster version 9, and the node did not answer a call about them; upgrade it if it is older",
+            "not restored: the backup has revoked API keys, which need cluster version 9, \
+             and the node did not answer a call about them; upgrade it if it is older",
         )?;
     }
     Ok(())

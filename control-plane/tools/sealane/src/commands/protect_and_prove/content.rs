@@ -202,7 +202,14 @@ mod tests {
         }
         assert_eq!(status(&[]), 2);
         let shown = json_of(&finding(Signed::Neutral, Encrypted::Weak));
-        let expected = json!({ "kind": "smime", "signed": "unknown", "signer": null, "encrypted": false, "reason": "", "revocations": null });
+        let expected = json!({
+            "kind": "smime",
+            "signed": "unknown",
+            "signer": null,
+            "encrypted": false,
+            "reason": "",
+            "revocations": null,
+        });
         assert_eq!(shown, expected);
     }
 }

@@ -146,12 +146,14 @@ fn save(fetched: &Fetched, to: &Path) -> anyhow::Result<()> {
     }
     if !fetched.verified.statement.has_hashes() {
         eprintln!(
-            "the page has no hashes of the message. A helpdesk or a role with limits gets no hashes, time stamps or receipts: an admin or a viewer without limits does"
+            "the page has no hashes of the message. A helpdesk or a role with limits gets no hashes, \
+             time stamps or receipts: an admin or a viewer without limits does"
         );
     }
     if fetched.is_timestamp_pending {
         eprintln!(
-            "an outcome has no time stamp yet: write the page again after trace.timestampInterval, or see sealane doctor"
+            "an outcome has no time stamp yet: write the page again after trace.timestampInterval, \
+             or see sealane doctor"
         );
     }
     Ok(())

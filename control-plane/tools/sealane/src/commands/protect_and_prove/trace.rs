@@ -87,8 +87,8 @@ async fn rotate(connection: &Connection, output: Output) -> anyhow::Result<()> {
     let value = json!({ "key": made.key, "before": made.before });
     print(output, &value, || {
         format!(
-            "{}\n\nRelays sign with this key within a minute. Give it to everybody who has the earlier ones: sealane trace keys \
-             prints all.",
+            "{}\n\nRelays sign with this key within a minute. \
+             Give it to everybody who has the earlier ones: sealane trace keys prints all.",
             made.key
         )
     });
@@ -122,7 +122,8 @@ async fn show(connection: &Connection, id: &str, output: Output) -> anyhow::Resu
     let id = id.context("ID: 26 characters, as in the Relay-Trace field")?;
     if connection.restricted_identity().is_some() {
         bail!(
-            "a trace names all recipients and has hashes of the content, so it needs the role admin or viewer without limits: use sealane message show or sealane message proof"
+            "a trace names all recipients and has hashes of the content, \
+             so it needs the role admin or viewer without limits: use sealane message show or sealane message proof"
         );
     }
     let found = open(connection, id).await?;

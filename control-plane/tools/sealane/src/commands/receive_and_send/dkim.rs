@@ -262,7 +262,8 @@ async fn rotate(args: RotateArgs, connection: &Connection, requested_output: Opt
         }
         if args.no_wait {
             eprintln!(
-                "not published yet: {missing}. Nothing is signed with the new keys: run the same command again once DNS has them"
+                "not published yet: {missing}. \
+                 Nothing is signed with the new keys: run the same command again once DNS has them"
             );
             if json {
                 say!("{}", summary(&document));

@@ -153,7 +153,10 @@ fn as_json(summary: &Summary) -> Value {
     });
     json!({
         "total": tally(summary.total), "own": tally(summary.own), "stopped": summary.stopped,
-        "unlisted": summary.unlisted, "excepted": summary.excepted, "days": Value::from_iter(days), "sources": Value::from_iter(sources),
+        "unlisted": summary.unlisted,
+        "excepted": summary.excepted,
+        "days": Value::from_iter(days),
+        "sources": Value::from_iter(sources),
         "reporters": Value::from_iter(reporters), "unread": Value::from_iter(unread),
     })
 }
@@ -161,7 +164,8 @@ fn as_json(summary: &Summary) -> Value {
 fn as_text(summary: &Summary, knows_relays: bool, is_filtered: bool) -> String {
     let mut parts = Vec::new();
     if summary.reporters.is_empty() && is_filtered {
-        let text = "No report matches, or none has arrived yet. Check the spelling, or leave out the domain and --reporter to see all.";
+        let text = "No report matches, or none has arrived yet. \
+                    Check the spelling, or leave out the domain and --reporter to see all.";
         parts.push(text.to_owned());
     } else if summary.reporters.is_empty() {
         let text = "No reports. They come a day after a Domain's dmarcReports address is in the rua of its DMARC \

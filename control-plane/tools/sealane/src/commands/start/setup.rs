@@ -72,7 +72,11 @@ pub(crate) struct SetupArgs {
     submitter: String,
     /// Start with this policy file, instead of writing a first one. No mail is accepted before it is
     /// in force, so use it on a machine to which your MX record already leads.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["route", "submitter", "restore", "microsoft_365", "google_workspace"])]
+    #[arg(
+        long,
+        value_name = "FILE",
+        conflicts_with_all = ["route", "submitter", "restore", "microsoft_365", "google_workspace"]
+    )]
     policy: Option<PathBuf>,
     /// Add the fields in this file to the relay node's configuration, such as `checks` with its hooks.
     #[arg(long, value_name = "FILE")]
@@ -126,7 +130,8 @@ impl InstallTarget {
         let is_live = root == Path::new("/");
         ensure!(
             !is_live || dry_run || machine::is_root(),
-            "run this as root: it writes to /etc and starts services. --dry-run lists the files, --root writes elsewhere"
+            "run this as root: it writes to /etc and starts services. \
+             --dry-run lists the files, --root writes elsewhere"
         );
         Ok(Self { root, is_live, dry_run })
     }

@@ -80,7 +80,8 @@ pub(super) fn pod(kubectl: &Kubectl, cluster: &Cluster) -> anyhow::Result<String
     })?;
     let pod = choose_pod(items(&list, "/items")).ok_or_else(|| {
         Unavailable(format!(
-            "no control-plane pod of the RelayCluster {name} is running. `kubectl -n {namespace} describe relaycluster {name}` says why"
+            "no control-plane pod of the RelayCluster {name} is running. \
+             `kubectl -n {namespace} describe relaycluster {name}` says why"
         ))
     })?;
     Ok(pod.to_owned())

@@ -178,7 +178,13 @@ fn a_report_is_found_in_other_mime_wrappings() {
 
 #[test]
 fn a_session_that_is_listed_under_several_reason_codes_counts_once() {
-    let detail = |code: &str| json!({ "result-type": "sts-policy-fetch-error", "failure-reason-code": code, "failed-session-count": 2 });
+    let detail = |code: &str| {
+        json!({
+            "result-type": "sts-policy-fetch-error",
+            "failure-reason-code": code,
+            "failed-session-count": 2,
+        })
+    };
     let mut document = document();
     document["policies"][0]["failure-details"] = json!([detail("404"), detail("timeout")]);
     let shown = shown(&mail(HEADER, &document));

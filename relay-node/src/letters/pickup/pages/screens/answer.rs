@@ -30,7 +30,8 @@ impl Screens {
             ),
             advice: self.pick(
                 "Send your answer within an hour of asking for the code. You get no copy of it.",
-                "Senden Sie Ihre Antwort innerhalb einer Stunde, nachdem Sie den Code angefordert haben. Sie erhalten keine Kopie.",
+                "Senden Sie Ihre Antwort innerhalb einer Stunde, nachdem Sie den Code angefordert haben. \
+                 Sie erhalten keine Kopie.",
             ),
             button: self.pick("Send the answer", "Antwort senden"),
         }
@@ -41,9 +42,13 @@ impl Screens {
         let warning = match form {
             Some(_) => self.pick(
                 "An ordinary reply by mail is not confidential. Use the form below instead.",
-                "Eine gewöhnliche Antwort per E-Mail ist nicht vertraulich. Verwenden Sie stattdessen das Formular unten.",
+                "Eine gewöhnliche Antwort per E-Mail ist nicht vertraulich. \
+                 Verwenden Sie stattdessen das Formular unten.",
             ),
-            None => self.pick("An ordinary reply by mail is not confidential.", "Eine gewöhnliche Antwort per E-Mail ist nicht vertraulich."),
+            None => self.pick(
+                "An ordinary reply by mail is not confidential.",
+                "Eine gewöhnliche Antwort per E-Mail ist nicht vertraulich.",
+            ),
         };
         page.paragraphs.push(warning.to_owned());
         page.answer = form;
@@ -74,13 +79,16 @@ impl Screens {
         let (status, english, german) = match problem {
             AnswerProblem::NoSession => (
                 StatusCode::FORBIDDEN,
-                "Your session has ended. Go back in your browser and copy your text. Then open the message with a new code.",
-                "Ihre Sitzung ist abgelaufen. Gehen Sie im Browser zurück und kopieren Sie Ihren Text. Öffnen Sie die Nachricht dann mit einem neuen Code.",
+                "Your session has ended. Go back in your browser and copy your text. \
+                 Then open the message with a new code.",
+                "Ihre Sitzung ist abgelaufen. Gehen Sie im Browser zurück und kopieren Sie Ihren Text. \
+                 Öffnen Sie die Nachricht dann mit einem neuen Code.",
             ),
             AnswerProblem::NotOffered => (
                 StatusCode::FORBIDDEN,
                 "This message cannot be answered here. Please contact the sender in another way.",
-                "Diese Nachricht lässt sich hier nicht beantworten. Bitte wenden Sie sich auf anderem Weg an den Absender.",
+                "Diese Nachricht lässt sich hier nicht beantworten. \
+                 Bitte wenden Sie sich auf anderem Weg an den Absender.",
             ),
             AnswerProblem::TooMany => (
                 StatusCode::TOO_MANY_REQUESTS,
@@ -104,13 +112,17 @@ impl Screens {
             ),
             AnswerProblem::Refused => (
                 StatusCode::UNPROCESSABLE_ENTITY,
-                "The sender's mail system has refused the answer, perhaps because of an attachment. Try it without, or contact the sender.",
-                "Das Mailsystem des Absenders hat die Antwort abgewiesen, vielleicht wegen eines Anhangs. Versuchen Sie es ohne, oder wenden Sie sich an den Absender.",
+                "The sender's mail system has refused the answer, perhaps because of an attachment. \
+                 Try it without, or contact the sender.",
+                "Das Mailsystem des Absenders hat die Antwort abgewiesen, vielleicht wegen eines Anhangs. \
+                 Versuchen Sie es ohne, oder wenden Sie sich an den Absender.",
             ),
             AnswerProblem::Deferred => (
                 StatusCode::SERVICE_UNAVAILABLE,
-                "The mail system has not confirmed the answer. Choose your files again, and send it once more in a minute.",
-                "Das Mailsystem hat die Antwort nicht bestätigt. Wählen Sie Ihre Dateien erneut, und senden Sie sie in einer Minute noch einmal.",
+                "The mail system has not confirmed the answer. \
+                 Choose your files again, and send it once more in a minute.",
+                "Das Mailsystem hat die Antwort nicht bestätigt. \
+                 Wählen Sie Ihre Dateien erneut, und senden Sie sie in einer Minute noch einmal.",
             ),
         };
         let title = self.pick("Your answer has not been sent", "Ihre Antwort wurde nicht gesendet");

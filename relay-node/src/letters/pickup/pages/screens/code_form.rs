@@ -51,7 +51,10 @@ impl Screens {
         if problem != Some(Problem::CodeBounced) {
             page.paragraphs.push(self.pick(
                 format!("We have sent a code to {mailbox}. It can take a few minutes. Look in your spam folder too."),
-                format!("Wir haben einen Code an {mailbox} gesendet. Das kann einige Minuten dauern. Sehen Sie auch im Spam-Ordner nach."),
+                format!(
+                    "Wir haben einen Code an {mailbox} gesendet. Das kann einige Minuten dauern. \
+                     Sehen Sie auch im Spam-Ordner nach."
+                ),
             ));
         }
         page.code_label = self.pick("Code (8 digits)", "Code (8 Ziffern)");

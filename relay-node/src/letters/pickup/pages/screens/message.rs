@@ -45,10 +45,12 @@ impl Screens {
             document,
             needs_quirks: view.needs_quirks,
             title: self.pick("Text of the message", "Text der Nachricht"),
-            open_label: self.pick("Open in a full window to read or print", "Zum Lesen oder Drucken im ganzen Fenster öffnen"),
+            open_label: self
+                .pick("Open in a full window to read or print", "Zum Lesen oder Drucken im ganzen Fenster öffnen"),
             print_warning: self.pick(
                 "This printout may lack the end of the text. To print all of it, first open it in a full window.",
-                "In diesem Ausdruck kann das Ende des Textes fehlen. Um alles zu drucken, öffnen Sie ihn zuerst im ganzen Fenster.",
+                "In diesem Ausdruck kann das Ende des Textes fehlen. \
+                 Um alles zu drucken, öffnen Sie ihn zuerst im ganzen Fenster.",
             ),
             alternative_label: self.pick("The sender's plain text version", "Nur-Text-Fassung des Absenders"),
             alternative: view.alternative,

@@ -33,7 +33,8 @@ impl PassphraseFile {
         let file = self.path.display();
         if is_encrypted {
             format!(
-                "{file}: the passphrase decrypts the backup, but the private keys in it have another one: run `age --decrypt` first, and give their passphrase for the result"
+                "{file}: the passphrase decrypts the backup, but the private keys in it have another one: \
+                 run `age --decrypt` first, and give their passphrase for the result"
             )
         } else {
             format!("{file}: the passphrase is not the one that the backup was made with")
@@ -108,7 +109,8 @@ pub(crate) fn cipher_of_rows(
         return Ok(None);
     }
     let file = file.context(
-        "the secrets of certified mail, of pick-up links or of the policy history are sealed in this backup: add --passphrase-file FILE, or --without-keys",
+        "the secrets of certified mail, of pick-up links or of the policy history are sealed in this backup: \
+         add --passphrase-file FILE, or --without-keys",
     )?;
     let cipher = BackupCipher::of_backup(&summary.catalog.header, file.passphrase()?);
     cipher.map(Some).with_context(|| file.mismatch(summary.file.is_encrypted()))
@@ -121,7 +123,8 @@ pub(crate) fn advice(missing: &[String]) -> String {
     let mut advice = String::new();
     if !documents.is_empty() {
         advice += &format!(
-            "\nwithout the private keys of {}: apply these documents again with their keys; sealane dkim rotate makes new ones for DKIM",
+            "\nwithout the private keys of {}: apply these documents again with their keys; \
+             sealane dkim rotate makes new ones for DKIM",
             documents.join(", ")
         );
     }

@@ -41,7 +41,9 @@ pub(super) async fn run(connection: &Connection, output: Output) -> anyhow::Resu
         "groups": groups.iter().map(|g| json!({
             "group": g.group, "leader": g.leader, "term": g.term, "lastLogIndex": g.last_log_index,
             "appliedIndex": g.applied_index, "purgedIndex": g.purged_index, "voters": g.voters, "learners": g.learners,
-            "waiting": has_totals.then_some(g.waiting), "oldestAgeMs": has_totals.then_some(g.oldest_age_ms), "quorum": g.quorum,
+            "waiting": has_totals.then_some(g.waiting),
+            "oldestAgeMs": has_totals.then_some(g.oldest_age_ms),
+            "quorum": g.quorum,
             "wanted": g.wanted, "placed": placed(g), "toleratedFailures": g.redundancy().tolerated_failures(),
             "replicas": g.replicas.iter().map(|r| json!({
                 "node": r.node_id, "state": state_name(r.state()), "lag": r.lag,

@@ -97,7 +97,8 @@ pub(super) fn public(certificates: &Certificates, hostname: &str) -> Vec<Finding
             } else {
                 "is not issued by a publicly trusted CA, or lacks its intermediate certificates"
             };
-            let help = "other servers accept it, but mail clients warn about it: docs/install.md explains how to get a publicly trusted one";
+            let help = "other servers accept it, but mail clients warn about it: \
+                        docs/install.md explains how to get a publicly trusted one";
             all.push(warn(subject, format!("{path} {what}"), help));
         }
     }

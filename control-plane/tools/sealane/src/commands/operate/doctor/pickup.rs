@@ -16,7 +16,8 @@ pub(super) fn check(relay: &RelayConfig, policy: Option<&v1::PolicySet>) -> Opti
             _ => None,
         })?;
         let text = format!(
-            "Protection/{name} has encrypt.otherwise: pickup, but this relay node has no pickup.url, so it defers mail to recipients without a key"
+            "Protection/{name} has encrypt.otherwise: pickup, but this relay node has no pickup.url, \
+             so it defers mail to recipients without a key"
         );
         return Some(fail(SUBJECT, text, "set pickup.url, as in docs/pickup.md"));
     };

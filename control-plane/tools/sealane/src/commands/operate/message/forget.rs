@@ -75,7 +75,8 @@ fn text(done: &v1::ForgottenRecords, is_dry_run: bool) -> String {
     }
     if details.open_letters > 0 {
         lines.push(format!(
-            "Certified records and pick-up links that are still in use: {}. They stay. Run this again when their messages have left the queue.",
+            "Certified records and pick-up links that are still in use: {}. They stay. \
+             Run this again when their messages have left the queue.",
             details.open_letters
         ));
     }

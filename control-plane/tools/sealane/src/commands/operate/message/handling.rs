@@ -53,12 +53,22 @@ fn key_json(key: Option<&v1::AppliedKey>, omission: Omission, text: &str) -> Val
 
 pub(super) fn to_json(h: &v1::Handling) -> Value {
     let mut value = json!({
-        "dkim": { "applied": !h.dkim_keys.is_empty(), "keys": h.dkim_keys, "omitted": word(h.no_dkim()), "text": h.dkim_text() },
+        "dkim": {
+            "applied": !h.dkim_keys.is_empty(),
+            "keys": h.dkim_keys,
+            "omitted": word(h.no_dkim()),
+            "text": h.dkim_text(),
+        },
         "signature": key_json(h.signature.as_ref(), h.no_signature(), &h.signature_text()),
         "encryption": key_json(h.encryption.as_ref(), h.no_encryption(), &h.encryption_text()),
     });
     if !h.arc_text().is_empty() {
-        value["arc"] = json!({ "applied": !h.arc_key.is_empty(), "key": h.arc_key, "omitted": word(h.no_arc()), "text": h.arc_text() });
+        value["arc"] = json!({
+            "applied": !h.arc_key.is_empty(),
+            "key": h.arc_key,
+            "omitted": word(h.no_arc()),
+            "text": h.arc_text(),
+        });
     }
     if let Some(d) = &h.decryption {
         value["decryption"] = json!({ "applied": !d.format.is_empty(), "format": d.format, "failure": d.failure,

@@ -76,7 +76,8 @@ impl Change {
         print(output, &value, || self.format_result(&done, &held, &destination));
         if self.action == Action::Hold && !destination.is_empty() && connection.is_limited() {
             eprintln!(
-                "Mail for {destination} that arrives later is not held. Only an admin without limits can hold it, with --new."
+                "Mail for {destination} that arrives later is not held. \
+                 Only an admin without limits can hold it, with --new."
             );
         }
         check_withdrawn(&done)

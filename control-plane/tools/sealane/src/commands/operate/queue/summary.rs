@@ -51,7 +51,9 @@ pub(super) async fn run(args: &SummaryArgs, connection: &Connection, output: Out
                 // A held destination is listed even if it has no mail.
                 "oldestAt": (d.oldest_at_ms > 0).then(|| date(d.oldest_at_ms)),
                 // Mail that is already due has no next try; `reason` says what blocks it.
-                "nextTryAt": (d.next_try_at_ms > 0).then(|| date(d.next_try_at_ms)), "reason": d.reason, "reasonKind": reason_name(d.reason_kind()),
+                "nextTryAt": (d.next_try_at_ms > 0).then(|| date(d.next_try_at_ms)),
+                "reason": d.reason,
+                "reasonKind": reason_name(d.reason_kind()),
                 "hold": d.hold, "provider": d.provider, "cause": d.cause,
             })
         });

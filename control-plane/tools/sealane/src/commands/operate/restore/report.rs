@@ -68,7 +68,8 @@ impl Report<'_> {
         let revision = self.summary.policy.revision;
         let trace_log = record.rows.as_ref().map(|rows| &rows.trace_log);
         let repeat = format!(
-            "what happened after {} is unknown: repeat every later revocation of a certificate or an API key, every withdrawal of a message, and every sealane message forget",
+            "what happened after {} is unknown: repeat every later revocation of a certificate or an API key, \
+             every withdrawal of a message, and every sealane message forget",
             date(self.backup_at_ms)
         );
         let value = json!({
@@ -92,11 +93,13 @@ impl Report<'_> {
         }
         if let Some(log) = trace_log {
             text += &format!(
-                "\nwith all records; the trace log continues as {log}: give its key from sealane trace keys to your verifiers and witnesses"
+                "\nwith all records; the trace log continues as {log}: \
+                 give its key from sealane trace keys to your verifiers and witnesses"
             );
         }
         if self.lacks_secrets {
-            text += "\nwithout the secrets of the records: open certified offers have ended, pick-up links are sent anew, and the policy history has no keys";
+            text += "\nwithout the secrets of the records: open certified offers have ended, \
+                     pick-up links are sent anew, and the policy history has no keys";
         }
         (value, format!("{text}{}\n{repeat}", keys::advice(self.missing)))
     }

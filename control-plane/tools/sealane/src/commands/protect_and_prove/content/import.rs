@@ -70,7 +70,13 @@ pub(super) fn run(args: &ImportArgs, asked: Option<Output>) -> anyhow::Result<()
     }
     // The output is YAML in a pipe too, because it is meant for policy files.
     if asked == Some(Output::Json) {
-        let entry = |Entry { key, is_default, .. }: &Entry| json!({ "certificate": key.certificates_pem, "key": key.key_pem.as_str(), "default": is_default });
+        let entry = |Entry { key, is_default, .. }: &Entry| {
+            json!({
+                "certificate": key.certificates_pem,
+                "key": key.key_pem.as_str(),
+                "default": is_default,
+            })
+        };
         let smime: Vec<_> = entries.iter().map(entry).collect();
         say!("{}", json!({ "kind": "Protection", "name": domain, "sign": { "smime": smime } }));
     } else {

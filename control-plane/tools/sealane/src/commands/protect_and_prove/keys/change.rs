@@ -83,7 +83,11 @@ fn with_keys(current: v1::PolicySet, new: &[(&PathBuf, ImportedKey)]) -> anyhow:
         let addresses = key.addresses.iter().filter_map(|address| user_key_name(address));
         let is_outsider = |address: &String| Mailbox::parse(address).is_ok_and(|mailbox| policy.is_outsider(&mailbox));
         let name = addresses.min_by_key(is_outsider).with_context(|| {
-            format!("{}: the certificate has no mail address. If it is the whole domain's, use sealane content import --default", file.display())
+            format!(
+                "{}: the certificate has no mail address. \
+                 If it is the whole domain's, use sealane content import --default",
+                file.display()
+            )
         })?;
         let entry = v1::SmimeKey { certificate_pem: key.certificates_pem.clone(), key_pem: key.key_pem.to_string() };
         let fingerprint = |key: &v1::SmimeKey| certificate(key).map(|own| own.fingerprint);
@@ -118,7 +122,12 @@ pub(super) async fn add(
     });
     let reply = reply.await?;
     warn(warnings.iter().chain(&reply.warnings));
-    let value = json!({ "revision": reply.revision, "created": reply.created, "updated": reply.updated, "unchanged": reply.unchanged });
+    let value = json!({
+        "revision": reply.revision,
+        "created": reply.created,
+        "updated": reply.updated,
+        "unchanged": reply.unchanged,
+    });
     print(output, &value, || {
         let all = [("created", &reply.created), ("updated", &reply.updated), ("unchanged", &reply.unchanged)];
         let lines = all.into_iter().flat_map(|(what, keys)| keys.iter().map(move |key| format!("{key} {what}\n")));
@@ -204,7 +213,8 @@ pub(super) async fn remove(
     learnt.retain(|key| selection.has_fingerprint(&key.fingerprint));
     if removed == 0 && learnt.is_empty() {
         bail!(
-            "{address} has no such key of a user, and no learnt one: see sealane keys list. Change a domain's key, or a partner's in the policy, with sealane policy edit"
+            "{address} has no such key of a user, and no learnt one: see sealane keys list. \
+             Change a domain's key, or a partner's in the policy, with sealane policy edit"
         );
     }
     for key in &learnt {

@@ -102,7 +102,8 @@ where
     let explained = |status: Status| match status.code() {
         // An administrator may call every method that the node knows.
         Code::PermissionDenied if is_admin => Status::failed_precondition(
-            "the node that answered runs an older version, which does not know revocations: upgrade all control-plane nodes first",
+            "the node that answered runs an older version, which does not know revocations: \
+             upgrade all control-plane nodes first",
         ),
         _ => status,
     };
@@ -137,7 +138,8 @@ async fn revoke(request: &v1::RevokeRequest, connection: &Connection, output: Ou
             ""
         };
         format!(
-            "{identity} is revoked. To let its owner back in, issue a new certificate and run: sealane pki reinstate FILE{advice}"
+            "{identity} is revoked. To let its owner back in, issue a new certificate and run: \
+             sealane pki reinstate FILE{advice}"
         )
     });
     Ok(())
@@ -228,6 +230,7 @@ pub(crate) async fn restore(connection: &Connection, revocations: &[v1::Revocati
         let request = v1::RestoreRevocationsRequest { revocations };
         c.restore_revocations(request).await
     });
-    let refused = "not restored, because the backup's revocations cannot be applied (restore --except accepts a new certificate of a revoked identity)";
+    let refused = "not restored, because the backup's revocations cannot be applied (restore --except accepts a new \
+                   certificate of a revoked identity)";
     reply.await.map(drop).context(refused)
 }

@@ -73,7 +73,8 @@ pub(super) fn run(args: &VerifyArgs, output: Output) -> u8 {
             text = format!("{text}\n\n{}", describe_log_position(log));
         } else if is_unproven {
             text.push_str(
-                "\n\nThe proof does not hold: it is of another message, was changed, or names a log whose key is not in KEYS.",
+                "\n\nThe proof does not hold: it is of another message, was changed, \
+                 or names a log whose key is not in KEYS.",
             );
         }
         text

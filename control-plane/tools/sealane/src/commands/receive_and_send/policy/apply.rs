@@ -131,7 +131,15 @@ pub(super) fn print_result(
 
 /// Returns the changes of an apply as JSON.
 pub(super) fn as_json(reply: &v1::PolicyApplyReply) -> Value {
-    let change = |c: &v1::PolicyFieldChange| json!({ "document": c.document, "field": c.field, "old": c.old, "new": c.new, "items": c.items });
+    let change = |c: &v1::PolicyFieldChange| {
+        json!({
+            "document": c.document,
+            "field": c.field,
+            "old": c.old,
+            "new": c.new,
+            "items": c.items,
+        })
+    };
     json!({
         "revision": reply.revision, "created": reply.created, "updated": reply.updated,
         "removed": reply.removed, "unchanged": reply.unchanged,

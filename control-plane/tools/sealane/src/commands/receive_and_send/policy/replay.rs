@@ -25,7 +25,14 @@ pub(super) async fn run(connection: &Connection, request: &v1::PolicyApplyReques
 pub(super) fn as_json(replay: &Replay) -> Value {
     let example = |example: &Example| json!({ "from": example.from, "to": example.to });
     let groups = replay.groups.iter().map(|g| {
-        json!({ "count": g.count, "before": g.before, "after": g.after, "document": g.document, "rule": g.rule, "example": example(&g.example) })
+        json!({
+            "count": g.count,
+            "before": g.before,
+            "after": g.after,
+            "document": g.document,
+            "rule": g.rule,
+            "example": example(&g.example),
+        })
     });
     let unknowns =
         replay.unknowns.iter().map(|u| json!({ "count": u.count, "fact": u.fact, "example": example(&u.example) }));

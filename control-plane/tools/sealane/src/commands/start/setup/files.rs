@@ -183,8 +183,8 @@ impl Files {
             return Ok(());
         }
         bail!(
-            "nothing was written: these files exist, and setup did not make them:\n{}\nMove them away, or go on by hand as \
-             docs/install.md says",
+            "nothing was written: these files exist, and setup did not make them:\n{}\n\
+             Move them away, or go on by hand as docs/install.md says",
             foreign.join("\n")
         )
     }

@@ -106,14 +106,15 @@ fn members(nodes: &[v1::NodeInfo], name: &str) -> anyhow::Result<Vec<String>> {
     for node in members {
         ensure!(
             node.name != own,
-            "{own} belongs to the cluster already: choose another name. If its machine is lost, this brings a new one in \
-             its place: sealane node replace {own}"
+            "{own} belongs to the cluster already: choose another name. \
+             If its machine is lost, this brings a new one in its place: sealane node replace {own}"
         );
         let here = node.address.parse::<SocketAddr>();
         if here.is_ok_and(|a| a.ip().is_loopback()) {
             bail!(
-                "{} is known to the cluster as {}, which no other machine reaches. A node's address cannot be changed: bootstrap a new cluster \
-                 with --address, and take policy and mail along as docs/operations.md says (backup and restore)",
+                "{} is known to the cluster as {}, which no other machine reaches. A node's address cannot be changed: \
+                 bootstrap a new cluster with --address, and take policy and mail along as docs/operations.md says \
+                 (backup and restore)",
                 node.name,
                 node.address
             );
@@ -185,7 +186,8 @@ fn write(to: &Path, text: &str) -> anyhow::Result<()> {
 pub(crate) async fn run(args: InviteArgs, connection: &Connection, output: Output) -> anyhow::Result<()> {
     check_name(&args.name)?;
     let authority = CertificateAuthority::read(&args.dir).context(
-        "an invitation is signed by the cluster's CA: run this on the machine that has it, or name its folder with --dir",
+        "an invitation is signed by the cluster's CA: run this on the machine that has it, \
+         or name its folder with --dir",
     )?;
     let relay: RelayConfig = local_config::read(Path::new(RELAY_CONFIG))
         .context("the new machine gets the hostname and the certificate of this one")?;
@@ -229,7 +231,8 @@ pub(crate) async fn run(args: InviteArgs, connection: &Connection, output: Outpu
     write(&to, &serde_json::to_string_pretty(&invitation)?)?;
     if !args.with_settings && !settings.names().is_empty() {
         eprintln!(
-            "warning: the new machine will lack these settings of this one: {}. Add them there before it gets mail, or invite it with --with-settings",
+            "warning: the new machine will lack these settings of this one: {}. \
+             Add them there before it gets mail, or invite it with --with-settings",
             settings.names().join(", ")
         );
     }
@@ -267,13 +270,14 @@ pub(crate) async fn run(args: InviteArgs, connection: &Connection, output: Outpu
             )
         } else {
             format!(
-                "The cluster has its {} replicas: to move some to the new machine run sealane node add control-plane-{}",
+                "The cluster has its {} replicas: to move some to the new machine run sealane node \
+                 add control-plane-{}",
                 replication.replicas, args.name
             )
         };
         format!(
-            "{file} contains private keys: copy it over a secure channel, and delete it afterwards. On the new machine, with the same \
-             programs:\n\n  sealane join {file}\n{more}\n{then}"
+            "{file} contains private keys: copy it over a secure channel, and delete it afterwards. \
+             On the new machine, with the same programs:\n\n  sealane join {file}\n{more}\n{then}"
         )
     });
     Ok(())

@@ -109,8 +109,8 @@ pub(crate) async fn run(args: JoinArgs, output: Output) -> anyhow::Result<()> {
     let planned = files.write(parts(&invitation, &machine, &site, programs)?, true)?;
     if let Some((path, _)) = planned.iter().find(|(_, outcome)| *outcome == FileOutcome::Differs) {
         bail!(
-            "nothing was written: {path} belongs to an earlier setup of this machine. To join with this invitation, stop the \
-             services, and move /etc/sealane and /var/lib/sealane away"
+            "nothing was written: {path} belongs to an earlier setup of this machine. \
+             To join with this invitation, stop the services, and move /etc/sealane and /var/lib/sealane away"
         );
     }
     prepare(&site, &machine).await?;

@@ -103,7 +103,8 @@ impl Machine {
     fn control_plane(&self) -> String {
         let name = self.control_name();
         let bootstraps = if self.bootstraps {
-            "  bootstrap: true\n  # One copy of everything. More machines make it three: sealane node invite\n  replicas: 1\n"
+            "  bootstrap: true\n  # One copy of everything. \
+             More machines make it three: sealane node invite\n  replicas: 1\n"
         } else {
             ""
         };
@@ -284,7 +285,8 @@ impl FirstPolicy {
                     tenant.route(domain),
                 ),
                 None => (
-                    "# Better a list, such as [ann, bob], if your mailbox server refuses unknown ones.\nrecipients: any",
+                    "# Better a list, such as [ann, bob], if your mailbox server refuses unknown ones.\n\
+                     recipients: any",
                     route.clone(),
                 ),
             };
@@ -389,8 +391,8 @@ pub(crate) fn accounts(machine: &Machine) -> [FileSet; 2] {
 pub(crate) fn context(machine: &Machine) -> FileSet {
     let own = SocketAddr::from((machine.address, PORT)).to_string();
     let text = format!(
-        "# Written by sealane. `sealane context list` shows it.\ncurrent: {name}\ncontexts:\n  {name}:\n    control: {}\n    \
-         cert: {PKI}/admin.crt\n    key: {PKI}/admin.key\n    ca: {CA}\n",
+        "# Written by sealane. `sealane context list` shows it.\ncurrent: {name}\n\
+         contexts:\n  {name}:\n    control: {}\n    cert: {PKI}/admin.crt\n    key: {PKI}/admin.key\n    ca: {CA}\n",
         list(&[own]),
         name = quoted(&machine.hostname),
     );

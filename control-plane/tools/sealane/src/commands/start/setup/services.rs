@@ -84,8 +84,8 @@ pub(crate) fn ports_are_free(with_https: bool) -> anyhow::Result<()> {
         return Ok(());
     }
     bail!(
-        "nothing was written: another program listens on port {}. `ss -ltnp` names it. Stop it first; another mail server \
-         for example by: systemctl disable --now exim4 postfix",
+        "nothing was written: another program listens on port {}. `ss -ltnp` names it. Stop it first; \
+         another mail server for example by: systemctl disable --now exim4 postfix",
         taken.join(", ")
     )
 }

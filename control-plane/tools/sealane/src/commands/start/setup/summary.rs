@@ -68,7 +68,8 @@ impl SetupSummary {
             format!("add `https: \"0.0.0.0:443\"` to listeners in\n{RELAY_CONFIG}, restart the relay node, and ")
         };
         format!(
-            "\nFor programs that send with the API of Amazon SES, {listener}make a key: sealane api-key create SUBMITTER\n"
+            "\nFor programs that send with the API of Amazon SES, {listener}make a key: \
+             sealane api-key create SUBMITTER\n"
         )
     }
 
@@ -79,19 +80,18 @@ impl SetupSummary {
         }
         if self.replicas > 1 {
             return format!(
-                "{text}\nSealane runs, in a cluster with {} copies of the mail that waits. sealane doctor checks it and its DNS records.",
+                "{text}\nSealane runs, in a cluster with {} copies of the mail that waits. \
+                 sealane doctor checks it and its DNS records.",
                 self.replicas
             );
         }
         text += &match self.stage {
-            Stage::Written => {
-                "\nNothing was started. The services start when the machine boots, if its image enables them:\n  systemctl \
-                 --root=DIR enable sealane-control-plane sealane-relay-node\n"
-                    .to_owned()
-            }
+            Stage::Written => "\nNothing was started. The services start when the machine boots, if its image enables \
+                               them:\n  systemctl --root=DIR enable sealane-control-plane sealane-relay-node\n"
+                .to_owned(),
             Stage::NotStarted => not_started("sealane setup"),
-            Stage::Running => "\nSealane runs, on one node with one copy of the mail that waits. More machines keep three \
-                               copies: sealane node invite 2\n"
+            Stage::Running => "\nSealane runs, on one node with one copy of the mail that waits. \
+                               More machines keep three copies: sealane node invite 2\n"
                 .to_owned(),
         };
         if let Some((_, restored)) = &self.restored {
@@ -99,8 +99,8 @@ impl SetupSummary {
         }
         text += match self.tenant_steps {
             Some(_) => {
-                "\nPublish these DNS records, but MX only in the last step below. Keep your present SPF record, and add\n\
-                 the relay to it:\n\n"
+                "\nPublish these DNS records, but MX only in the last step below. \
+                 Keep your present SPF record, and add\nthe relay to it:\n\n"
             }
             None => "\nPublish these DNS records:\n\n",
         };
@@ -115,11 +115,13 @@ impl SetupSummary {
         } else if self.machine.acme.is_some() && self.restored.is_some() {
             text += "\nsealane certificate show tells whether the backup's certificate is still valid.\n";
         } else if self.machine.acme.is_some() {
-            text += "\nThe CA issues the certificate once these names lead to port 443 of this machine. Until then it is \
-                     self-signed.\nAfter you have published the records: sealane certificate renew, then sealane doctor\n";
+            text += "\nThe CA issues the certificate once these names lead to port 443 of this machine. \
+                     Until then it is self-signed.\n\
+                     After you have published the records: sealane certificate renew, then sealane doctor\n";
         } else if self.is_self_signed {
-            text += "\nThe certificate that SMTP clients see is self-signed. Other servers accept it, but mail clients warn about it. \
-                     Once you have a real one,\nrun this command again with --certificate FILE --key FILE.\n";
+            text += "\nThe certificate that SMTP clients see is self-signed. Other servers accept it, but mail clients \
+                     warn about it. Once you have a real one,\n\
+                     run this command again with --certificate FILE --key FILE.\n";
         }
         text += self.tenant_steps.as_deref().unwrap_or_default();
         text += &self.api_advice();
@@ -146,9 +148,9 @@ pub(super) fn files_text(outcomes: &[(String, FileOutcome)], dry_run: bool) -> S
 /// Returns instructions for starting the programs by hand on a machine without systemd.
 pub(super) fn not_started(command: &str) -> String {
     format!(
-        "\nThere is no systemd here. Start these programs, each under its account:\n\n  setpriv --reuid sealane-control \
-         --regid sealane-control --clear-groups control-plane --config {CONFIG}\n  setpriv --reuid sealane-relay --regid \
-         sealane-relay --clear-groups --inh-caps +net_bind_service \\\n    --ambient-caps +net_bind_service relay-node \
-         --config {RELAY_CONFIG}\n\nThen run `{command}` again: it does the rest.\n"
+        "\nThere is no systemd here. Start these programs, each under its account:\n\n  setpriv --reuid \
+         sealane-control --regid sealane-control --clear-groups control-plane --config {CONFIG}\n  setpriv --reuid \
+         sealane-relay --regid sealane-relay --clear-groups --inh-caps +net_bind_service \\\n    --ambient-caps \
+         +net_bind_service relay-node --config {RELAY_CONFIG}\n\nThen run `{command}` again: it does the rest.\n"
     )
 }

@@ -14,8 +14,8 @@ const SECRET_PREFIX: &str = "  secret: ";
 
 #[derive(Args, Debug)]
 pub(super) struct TenantArgs {
-    /// The mailboxes are in Microsoft 365: write the policy for that, with pick-up on port 443, and print the steps to take
-    /// there. Without the tenant's ID from Microsoft Entra, a secret identifies its mail. See docs/tenants.md.
+    /// The mailboxes are in Microsoft 365: write the policy for that, with pick-up on port 443, and print the steps to
+    /// take there. Without the tenant's ID from Microsoft Entra, a secret identifies its mail. See docs/tenants.md.
     #[arg(long, value_name = "ID", conflicts_with_all = ["google_workspace", "restore"])]
     microsoft_365: Option<Option<String>>,
     /// The same for Google Workspace, whose mail a secret always identifies.
@@ -124,11 +124,12 @@ impl Tenant {
     pub(super) fn documents(&self) -> String {
         let of_domain = |domain: &String| {
             format!(
-                "---\nkind: Destination\nname: {name}\ntls: {{ level: secure }}\n\
-                 ---\nkind: DkimKey\nname: {name}\n# The bounces and pick-up codes of the relays come from their host name.\nsubdomains: true\nkeys: [{{ selector: sealane1, state: active }}]\n\
-                 ---\nkind: Protection\nname: {name}\n\
+                "---\nkind: Destination\nname: {name}\ntls: {{ level: secure }}\n---\nkind: DkimKey\nname: {name}\n\
+                 # The bounces and pick-up codes of the relays come from their host name.\nsubdomains: true\n\
+                 keys: [{{ selector: sealane1, state: active }}]\n---\nkind: Protection\nname: {name}\n\
                  # Once your users have keys (sealane keys add), this lets them read encrypted mail:\n# decrypt: true\n\
-                 encrypt: {{ except: {own}, otherwise: pickup }}\npickup: {{ answers: true, replyDomain: {replies} }}\n",
+                 encrypt: {{ except: {own}, otherwise: pickup }}\n\
+                 pickup: {{ answers: true, replyDomain: {replies} }}\n",
                 name = quoted(domain),
                 own = self.own_addresses(),
                 replies = quoted(&format!("secure.{domain}")),
@@ -136,17 +137,18 @@ impl Tenant {
         };
         let of_domains: String = self.domains.iter().map(of_domain).collect();
         format!(
-            "---\n# The tenant's outgoing mail. See docs/tenants.md.\n{}{of_domains}\
-             ---\n# Mail with this tag, or marked as confidential, is encrypted, or else the recipient reads it in a browser.\nkind: Flow\nname: secure\nrules:\n  \
-             - {{ name: tag, if: \"subject.contains('[secure]') || header('Sensitivity') == 'company-confidential'\", encrypt: required }}\n\
-             ---\nkind: Expectation\nname: tenant\ncases:\n{}",
+            "---\n# The tenant's outgoing mail. See docs/tenants.md.\n{}{of_domains}---\n\
+             # Mail with this tag, or marked as confidential, is encrypted, or else the recipient reads it in a \
+             browser.\nkind: Flow\nname: secure\n\
+             rules:\n  - {{ name: tag, if: \"subject.contains('[secure]') || header('Sensitivity') == \
+             'company-confidential'\", encrypt: required }}\n---\nkind: Expectation\nname: tenant\ncases:\n{}",
             self.submitter(),
             self.cases()
         )
     }
 
-    /// Returns the cases of the Expectation. One that names the Submitter stands for mail with a valid proof, so that no
-    /// case has to hold the secret.
+    /// Returns the cases of the Expectation. One that names the Submitter stands for mail with a valid proof, so that
+    /// no case has to hold the secret.
     fn cases(&self) -> String {
         const FAR: &str = "someone@elsewhere.example";
         let address = |local: &str| quoted(&format!("{local}@{}", self.domains[0]));
@@ -203,8 +205,8 @@ impl Tenant {
         let has = |text: &str| policy.to_ascii_lowercase().contains(&text.to_ascii_lowercase());
         if !has(&format!("provider: {}", self.name())) || !self.id().is_none_or(has) {
             return format!(
-                "\n{POLICY} was kept, and names no such tenant. To get a policy to copy from, and the steps at the provider,\n\
-                 run this command with --root and an empty directory.\n"
+                "\n{POLICY} was kept, and names no such tenant. To get a policy to copy from, \
+                 and the steps at the provider,\nrun this command with --root and an empty directory.\n"
             );
         }
         let secret = quoted_after(SECRET_PREFIX, policy);
@@ -219,9 +221,9 @@ impl Tenant {
         };
         let numbered: String = (1..).zip(steps).map(|(number, step)| format!("\n{number}. {step}\n")).collect();
         format!(
-            "\nMail for the tenant goes to {}. If the provider shows another MX record, correct the route in {POLICY}.\n\
-             The relay's certificate must be from a public CA. Also publish the records of `sealane dkim records`.\n\
-             {place}:\n{numbered}\nThen run: sealane doctor\n",
+            "\nMail for the tenant goes to {}. If the provider shows another MX record, correct the route in \
+             {POLICY}.\nThe relay's certificate must be from a public CA. \
+             Also publish the records of `sealane dkim records`.\n{place}:\n{numbered}\nThen run: sealane doctor\n",
             self.host
         )
     }
@@ -230,25 +232,26 @@ impl Tenant {
         let rule = secret.map(|secret| {
             format!(
                 "Mark the tenant's outgoing mail, and wait half an hour until the rule is in force:\n   \
-                 New-TransportRule -Name Sealane -SentToScope NotInOrganization -SetHeaderName {TENANT_SECRET_FIELD} -SetHeaderValue {secret}"
+                 New-TransportRule -Name Sealane -SentToScope NotInOrganization -SetHeaderName {TENANT_SECRET_FIELD} \
+                 -SetHeaderValue {secret}"
             )
         });
         let others = [
             format!(
-                "Send all outgoing mail through the relays:\n   \
-                 New-OutboundConnector -Name 'To Sealane' -ConnectorType Partner -RecipientDomains '*' -UseMXRecord $false \
-                 -SmartHosts {hostname} -TlsSettings DomainValidation -TlsDomain {hostname}"
+                "Send all outgoing mail through the relays:\n   New-OutboundConnector -Name 'To Sealane' \
+                 -ConnectorType Partner -RecipientDomains '*' -UseMXRecord $false -SmartHosts {hostname} -TlsSettings \
+                 DomainValidation -TlsDomain {hostname}"
             ),
             format!(
-                "Recognise the relays as a partner, never as your organisation's server. Let Enhanced Filtering judge the\n   \
-                 sender behind them, and trust their seal. Add the sealers that Get-ArcConfig shows already:\n   \
-                 New-InboundConnector -Name 'From Sealane' -ConnectorType Partner -SenderDomains '*' -RequireTls $true \
-                 -TlsSenderCertificateName {hostname} -EFSkipLastIP $true\n   \
-                 Set-ArcConfig -Identity Default -ArcTrustedSealers {}",
+                "Recognise the relays as a partner, never as your organisation's server. Let Enhanced Filtering judge \
+                 the\n   sender behind them, and trust their seal. Add the sealers that Get-ArcConfig shows \
+                 already:\n   New-InboundConnector -Name 'From Sealane' -ConnectorType Partner -SenderDomains '*' \
+                 -RequireTls $true -TlsSenderCertificateName {hostname} -EFSkipLastIP $true\n   Set-ArcConfig \
+                 -Identity Default -ArcTrustedSealers {}",
                 self.domains.join(",")
             ),
-            "Publish the MX record, and wait for the old one to expire. Then close the tenant to all but the relays:\n   \
-             Set-InboundConnector 'From Sealane' -RestrictDomainsToCertificate $true"
+            "Publish the MX record, and wait for the old one to expire. Then close the tenant to all but the \
+             relays:\n   Set-InboundConnector 'From Sealane' -RestrictDomainsToCertificate $true"
                 .to_owned(),
         ];
         rule.into_iter().chain(others).collect()
@@ -258,20 +261,22 @@ impl Tenant {
 fn google_steps(hostname: &str, secret: Option<&str>) -> Vec<String> {
     vec![
         format!(
-            "Hosts > Add route: the single host {hostname}, port 25. Select \"Require mail to be transmitted over a secure\n   \
-             transport (TLS) connection\", \"Require CA signed certificate\" and \"Validate certificate hostname\"."
+            "Hosts > Add route: the single host {hostname}, port 25. Select \"Require mail to be transmitted over a \
+             secure\n   transport (TLS) connection\", \"Require CA signed certificate\" and \"Validate \
+             certificate hostname\"."
         ),
         format!(
-            "Routing > Routing > Configure, for \"Outbound\" messages only: \"Change route\" to that host, and \"Add custom\n   \
-             headers\" with {TENANT_SECRET_FIELD}: {}\n   \
-             Under \"Account types to affect\", select users and groups.",
+            "Routing > Routing > Configure, for \"Outbound\" messages only: \"Change route\" to that host, and \"Add \
+             custom\n   headers\" with {TENANT_SECRET_FIELD}: {}\n   Under \"Account types to affect\", \
+             select users and groups.",
             secret.unwrap_or("the secret of the Submitter")
         ),
-        "Spam, Phishing and Malware > Inbound gateway: add the public addresses of all relay nodes. Select \"Automatically\n   \
-         detect external IP\" and \"Require TLS for connections from the email gateways listed above\"."
+        "Spam, Phishing and Malware > Inbound gateway: add the public addresses of all relay nodes. Select \
+         \"Automatically\n   detect external IP\" and \"Require TLS for connections from the email \
+         gateways listed above\"."
             .to_owned(),
-        "Publish the MX record, and wait for the old one to expire. Then close the tenant to all but the relays: in\n   \
-         Inbound gateway, select \"Reject all mail not from gateway IPs\"."
+        "Publish the MX record, and wait for the old one to expire. Then close the tenant to all but the relays: \
+         in\n   Inbound gateway, select \"Reject all mail not from gateway IPs\"."
             .to_owned(),
     ]
 }

@@ -13,7 +13,8 @@ pub(super) enum Failure {
     #[error("the connection to {server} failed: {cause}. Check the network, AWS_ENDPOINT_URL and AWS_REGION")]
     Unreachable { server: String, cause: String },
     #[error(
-        "the certificate of {server} is not trusted: {cause}. Set AWS_CA_BUNDLE to a file with its CA, and use a host name that it is valid for"
+        "the certificate of {server} is not trusted: {cause}. \
+         Set AWS_CA_BUNDLE to a file with its CA, and use a host name that it is valid for"
     )]
     Untrusted { server: String, cause: String },
     #[error(
