@@ -13,7 +13,8 @@
 //! ```
 //!
 //! A transport describes its [`Client`] and drives one [`Transaction`] per message. All
-//! transactions of a process share one [`Acceptor`].
+//! transactions of a process share one [`Acceptor`]. SMTP drives its transactions through a [`TenantStage`], which
+//! buffers a mailbox provider's message until its header shows whether it is a tenant's.
 //!
 //! Invariants:
 //! - this module knows no socket and imports no transport;
@@ -35,6 +36,7 @@ mod quotas;
 mod refusal_log;
 mod refused;
 mod submit;
+mod tenant;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 pub(crate) mod tests;
@@ -53,4 +55,5 @@ pub use quotas::{QuotaUsage, WaitingMail};
 pub(crate) use refusal_log::{RefusalLog, RefusedMail};
 pub(crate) use refused::{RecipientRefused, Refused, RefusingRule};
 pub use submit::Handover;
+pub(crate) use tenant::TenantStage;
 pub(crate) use transaction::Transaction;

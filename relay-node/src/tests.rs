@@ -11,7 +11,7 @@ mod structure;
 mod tenant;
 
 use crate::{
-    accept::{self, Acceptor, Client, Transaction, tests::fake_queue::StoredMessage},
+    accept::{self, Acceptor, Client, TenantStage, tests::fake_queue::StoredMessage},
     delivery::tests::offline::{Leaving, OfflineDelivery},
     queue::lease::{Deferral, Lease, RecipientOutcome},
 };
@@ -178,7 +178,7 @@ impl Relay {
         let mut replies = Replies { mail: None, recipients: Vec::new(), end: None, queued: None };
         let acceptor = self.acceptor.clone();
         let sender = ReversePath::parse(sender).unwrap();
-        let begun = Transaction::mail(acceptor, client, sender, MailParameters::default()).await;
+        let begun = TenantStage::mail(acceptor, client, sender, MailParameters::default()).await;
         let mut transaction = match begun {
             Ok(transaction) => transaction,
             Err(refused) => {
@@ -195,7 +195,11 @@ impl Relay {
             return replies;
         }
         transaction.data("ESMTPS").await.unwrap();
-        accept::tests::write(&mut transaction, content.to_owned()).await;
+        let mut content = Bytes::from(content.to_owned());
+        while !content.is_empty() {
+            let length = transaction.read_limit().await.min(content.len());
+            transaction.write(content.split_to(length), None).await;
+        }
         match Box::pin(transaction.finish()).await {
             BodyOutcome::Reply(reply) => replies.end = Some(reply),
             BodyOutcome::Unknown => panic!("the outcome is unknown"),

@@ -164,7 +164,7 @@ async fn rcpt(transaction: &mut Transaction, to: &str) -> Result<(), u16> {
 }
 
 /// Writes `content` as a transport does: never more than the transaction has room for.
-pub(crate) async fn write(transaction: &mut Transaction, content: impl Into<Bytes>) {
+async fn write(transaction: &mut Transaction, content: impl Into<Bytes>) {
     let mut content = content.into();
     while !content.is_empty() {
         let length = transaction.read_limit().await.min(content.len());

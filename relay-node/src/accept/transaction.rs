@@ -1,18 +1,23 @@
 //! One message, from its sender to its final reply.
-mod tenant;
+mod finish;
+mod late;
+mod phase;
+
+pub(super) use late::AcknowledgedRecipient;
 
 use super::{
-    Acceptor, Client, IdempotencyKey, RecipientRefused, Refused, RefusedMail,
-    accounting::{self, Finished},
+    Acceptor, Client, IdempotencyKey, RecipientRefused, Refused, RefusedMail, accounting,
     body::{Body, INITIAL_CAPACITY},
-    checks::{Checks, Chunk, Context, Message, Needs},
+    checks::{Checks, Chunk, Context, Needs},
     envelope::{Envelope, Recipient},
     header::{self, Prefix, Summary},
     idempotency::Deduplication,
-    submit::{Enqueue, Submitted},
+    submit::Enqueue,
 };
 use crate::metrics::Refusal;
 use bytes::Bytes;
+use late::LateRecipients;
+use phase::Phase;
 use sealane_content::decode_field_text;
 use sealane_runtime::{
     panics::{Panicked, Scope, contain, contain_sync},
@@ -20,10 +25,8 @@ use sealane_runtime::{
 };
 use sealane_smtp::{MailParameters, RcptParameters, server::BodyOutcome};
 use sealane_types::{Mailbox, Reply, ReversePath, subject_text};
-use std::{pin::pin, sync::Arc, time::Duration};
-use tenant::{LateRecipients, Undecided};
-use tokio::time::Instant;
-use tracing::{Instrument, Span};
+use std::{mem, pin::pin, sync::Arc, time::Duration};
+use tracing::Span;
 
 const SCOPE: Scope = Scope::Transaction;
 
@@ -32,7 +35,7 @@ const SCOPE: Scope = Scope::Transaction;
 /// A transport calls [`mail`](Self::mail), [`rcpt`](Self::rcpt) for each recipient,
 /// [`data`](Self::data), [`write`](Self::write) for each part of the content, and
 /// [`finish`](Self::finish). Nothing is accepted before `finish`, so dropping a transaction resets
-/// it. The policy that was in force at `mail` decides to the end.
+/// it. Its client, its sender and the policy that was in force at `mail` stay the same to the end.
 ///
 /// A panic in a check defers the whole transaction with 451. One during the submission leaves the
 /// outcome unknown, because the queue may have the message (INV-5).
@@ -45,24 +48,15 @@ pub(crate) struct Transaction {
     span: Span,
     envelope: Envelope,
     checks: Checks,
-    /// What a mailbox provider has sent, until the header shows whether the message is a tenant's.
-    undecided: Option<Box<Undecided>>,
-    /// The recipients of such a message, from then on.
+    phase: Phase,
+    /// The recipients as the client knows them, if a stage in front has answered for them.
     late: Option<Box<LateRecipients>>,
-    /// The content, once `data` has been called and nothing is undecided.
-    body: Option<Box<Body>>,
     /// How the queue recognises a repetition of the message, if it has to.
     deduplication: Option<Box<Deduplication>>,
-    /// Why the content was refused while it arrived, which the client learns at `finish`. After a
-    /// panic at `rcpt` or `data`, this answers all further steps.
-    refused: Option<Refused>,
     /// The rule that refused the complete message, if it was one.
     refusing_rule: String,
     /// What a DMARC report says of the message, if its reply is final.
     dmarc_counts: Option<Box<sealane_wire::v1::DmarcCounts>>,
-    /// Whether a step has panicked. Further content is then not even scanned, because the scanner
-    /// may be the cause.
-    has_panicked: bool,
 }
 
 impl Transaction {
@@ -83,20 +77,29 @@ impl Transaction {
             let mail = RefusedMail::new(&envelope.client, &sender, reply, why.as_str());
             acceptor.refusals.note(&mail);
         })?;
-        Ok(Self {
+        Ok(Self::new(acceptor, envelope, checks))
+    }
+
+    fn new(acceptor: Arc<Acceptor>, envelope: Envelope, checks: Checks) -> Self {
+        Self {
             acceptor,
             span: accounting::span(&envelope.client),
-            undecided: Undecided::begin(&envelope),
-            late: None,
             envelope,
             checks,
-            body: None,
+            phase: Phase::Envelope,
+            late: None,
             deduplication: None,
-            refused: None,
             refusing_rule: String::new(),
             dmarc_counts: None,
-            has_panicked: false,
-        })
+        }
+    }
+
+    pub(super) fn acceptor(&self) -> &Arc<Acceptor> {
+        &self.acceptor
+    }
+
+    pub(super) fn envelope(&self) -> &Envelope {
+        &self.envelope
     }
 
     pub(crate) fn reverse_path(&self) -> &ReversePath {
@@ -114,7 +117,7 @@ impl Transaction {
     /// Adds a recipient, if the checks accept it. After a refusal the transaction goes on. This may
     /// wait for DNS, the cluster or a next hop, or because a rule slows the client down.
     pub(crate) async fn rcpt(&mut self, mailbox: Mailbox, parameters: &RcptParameters) -> Result<(), RecipientRefused> {
-        let refused = match self.refused.clone() {
+        let refused = match self.phase.refusal() {
             Some(refused) => refused,
             None => {
                 let added = contain(SCOPE, pin!(self.try_rcpt(mailbox, parameters))).await;
@@ -128,23 +131,12 @@ impl Transaction {
     }
 
     async fn try_rcpt(&mut self, mailbox: Mailbox, parameters: &RcptParameters) -> Result<(), RecipientRefused> {
-        if let Some(undecided) = &mut self.undecided
-            && self.envelope.policy.is_provisional(&mailbox)
-        {
-            undecided.add_provisional(mailbox, parameters);
-            return Ok(());
-        }
         let given = mailbox.clone();
         let added = self.add_recipient(mailbox, parameters).await;
-        match (&added, &mut self.undecided) {
-            (Ok(()), Some(undecided)) => undecided.add(given, parameters),
-            (Ok(()), None) => {}
-            (Err(RecipientRefused { refused, rule }), _) => {
-                let name = rule.as_ref().map_or("", |rule| rule.name.as_str());
-                self.note_refused_recipient(given.as_given().to_owned(), &refused.reply, refused.why.as_str(), name);
-            }
-        }
-        added
+        added.inspect_err(|RecipientRefused { refused, rule }| {
+            let rule = rule.as_ref().map_or("", |rule| rule.name.as_str());
+            self.note_refused_recipient(given.as_given().to_owned(), &refused.reply, refused.why.as_str(), rule);
+        })
     }
 
     async fn add_recipient(&mut self, mailbox: Mailbox, parameters: &RcptParameters) -> Result<(), RecipientRefused> {
@@ -159,19 +151,16 @@ impl Transaction {
     /// Closes the envelope, and reserves the initial memory for the content. `protocol` is the
     /// "with" clause of our Received field (RFC 3848).
     pub(crate) async fn data(&mut self, protocol: &str) -> Result<(), Refused> {
-        if let Some(refused) = &self.refused {
-            return Err(refused.clone());
+        if let Some(refused) = self.phase.refusal() {
+            return Err(refused);
         }
-        if let Some(undecided) = &mut self.undecided {
-            undecided.begin_content(protocol);
-            return Ok(());
-        }
-        let begun = contain(SCOPE, pin!(self.try_data(protocol))).await;
+        let begun = contain(SCOPE, pin!(self.begin_content(protocol))).await;
         let begun = begun.unwrap_or_else(|Panicked| Err(self.refuse_after_panic()));
         begun.inspect_err(|refused| self.note_refused_message(&refused.reply, refused.why))
     }
 
-    async fn try_data(&mut self, protocol: &str) -> Result<(), Refused> {
+    /// Does the work of [`Self::data`], but neither contains a panic nor records a refusal.
+    pub(super) async fn begin_content(&mut self, protocol: &str) -> Result<(), Refused> {
         let acceptor = &self.acceptor;
         let trace = telemetry::current_context(&self.span);
         if self.deduplication.is_none() {
@@ -195,13 +184,13 @@ impl Transaction {
             summary.fields.keep_subject();
         }
         let body = Body::new(acceptor.budget.clone(), summary, enqueue, prefix, needs).await?;
-        self.body = Some(Box::new(body));
+        self.phase = Phase::Content(Box::new(body));
         Ok(())
     }
 
     /// Waits for memory, and returns how many bytes the transport may read from the client now.
     pub(crate) async fn read_limit(&mut self) -> usize {
-        if let (Some(body), None) = (&mut self.body, &self.refused) {
+        if let Phase::Content(body) = &mut self.phase {
             match body.make_room().await {
                 Ok(room) => return room,
                 Err(refused) => self.refuse(refused),
@@ -214,9 +203,6 @@ impl Transaction {
     /// line ends, `received` is their original form. A refusal is reported by `finish`, and content
     /// that follows it is discarded.
     pub(crate) async fn write(&mut self, bytes: Bytes, received: Option<&[u8]>) {
-        if self.has_panicked {
-            return;
-        }
         let written = contain(SCOPE, pin!(self.try_write(bytes, received))).await;
         match written {
             Ok(Ok(())) => {}
@@ -226,24 +212,16 @@ impl Transaction {
     }
 
     async fn try_write(&mut self, bytes: Bytes, received: Option<&[u8]>) -> Result<(), Refused> {
-        match self.undecided {
-            Some(_) => Box::pin(self.write_undecided(&bytes, received)).await,
-            None => self.write_body(bytes, received).await,
-        }
-    }
-
-    async fn write_body(&mut self, bytes: Bytes, received: Option<&[u8]>) -> Result<(), Refused> {
-        let Some(body) = &mut self.body else {
+        let (Phase::Content(body) | Phase::Refused { body: Some(body), .. }) = &mut self.phase else {
             return Ok(());
         };
         if let Some(deduplication) = &mut self.deduplication {
             deduplication.feed(&bytes);
         }
-        // Even a refused message is scanned, so that the log has its Message-ID.
         let bytes = body.scan(bytes);
-        if self.refused.is_some() {
+        let Phase::Content(body) = &mut self.phase else {
             return Ok(());
-        }
+        };
         let cx = Context::new(&self.acceptor, &self.envelope);
         let chunk = Chunk { bytes: &bytes, received: received.unwrap_or(&bytes), summary: body.summary() };
         self.checks.stream(cx, &chunk).await?;
@@ -257,8 +235,10 @@ impl Transaction {
     /// Returns how long the transport may wait for the client before it has to call
     /// [`Self::release_memory`], or `None` if there is too little to release.
     pub(crate) fn release_timeout(&self) -> Option<Duration> {
-        let body = self.body.as_ref().filter(|_| self.refused.is_none())?;
-        body.release_timeout()
+        match &self.phase {
+            Phase::Content(body) => body.release_timeout(),
+            _ => None,
+        }
     }
 
     /// Frees the memory of a slow client for others.
@@ -270,7 +250,7 @@ impl Transaction {
     }
 
     async fn try_release(&mut self) -> Result<(), Refused> {
-        if let (Some(body), None) = (&mut self.body, &self.refused)
+        if let Phase::Content(body) = &mut self.phase
             && let Some(mut staged) = body.release().await?
         {
             let cx = Context::new(&self.acceptor, &self.envelope);
@@ -281,138 +261,29 @@ impl Transaction {
     }
 
     /// Refuses the content, and frees its memory at once.
-    fn refuse(&mut self, refused: Refused) {
-        self.refused = Some(refused);
-        self.checks = Checks::default();
-        if let Some(undecided) = self.undecided.take() {
-            self.late = Some(undecided.abandon());
-        }
-        if let Some(body) = &mut self.body {
-            body.discard();
-        }
+    pub(super) fn refuse(&mut self, refused: Refused) {
+        self.phase = Phase::Refused { refused, body: self.discard() };
     }
 
     /// Refuses the whole transaction, since a check may have recorded only half of what it found.
     fn refuse_after_panic(&mut self) -> Refused {
-        self.has_panicked = true;
         // Further content is not hashed, and the key of a part would be that of another message.
         self.deduplication = None;
-        self.refuse(Refused::internal_error());
+        self.phase = Phase::Panicked { body: self.discard() };
         Refused::internal_error()
     }
 
-    /// Runs the final checks and submits the message: it is durable, refused, or its fate is
-    /// unknown.
-    pub(crate) async fn finish(mut self) -> BodyOutcome {
-        let started = Instant::now();
-        if self.undecided.is_some()
-            && let Err(refused) = contained(Box::pin(self.decide_tenant())).await
-        {
-            self.refuse(refused);
-        }
-        if self.body.as_ref().is_some_and(|body| body.summary().needs_line_end()) {
-            Box::pin(self.write(Bytes::from_static(b"\r\n"), None)).await;
-        }
-        let Some(mut body) = self.body.take() else {
-            return self.finish_without_body();
-        };
-        let key = self
-            .deduplication
-            .take()
-            .and_then(|deduplication| deduplication.finish(!body.summary().fields.message_id().is_empty()));
-        let result = match self.refused.take() {
-            Some(refused) => Err(refused),
-            None => {
-                let span = self.span.clone();
-                self.submit(&mut body, key.clone()).instrument(span).await
-            }
-        };
-        let result = match (result, &key) {
-            (Err(refused), Some(key)) => Box::pin(self.recall(&mut body, key, refused)).await,
-            (result, _) => result,
-        };
-        // A deferred message comes again, and must count once.
-        let is_final = match &result {
-            Ok(submitted) => matches!(submitted, Submitted::Durable(_)),
-            Err(refused) => refused.reply.code >= 500,
-        };
-        if let Some(counts) = self.dmarc_counts.take().filter(|_| is_final) {
-            self.acceptor.inspector.dmarc_counter.add(*counts);
-        }
-        let finished = Finished {
-            id: match &result {
-                Ok(Submitted::Repeated(first)) => first.id(),
-                _ => body.id(),
-            },
-            size: body.size(),
-            message_id_field: body.message_id_field(),
-            elapsed: started.elapsed(),
-            result,
-        };
-        accounting::link(&self.span, &self.envelope.client, body.summary());
-        accounting::record(&self.acceptor, &self.span, &self.envelope, &finished);
-        match finished.result {
-            Ok(Submitted::Durable(durable) | Submitted::Repeated(durable)) => BodyOutcome::Durable(durable),
-            Ok(Submitted::Unknown) => BodyOutcome::Unknown,
-            Err(refused) => {
-                self.body = Some(body);
-                self.note_refused_message(&refused.reply, refused.why);
-                BodyOutcome::Reply(refused.reply)
-            }
-        }
-    }
-
-    /// Ends a transaction that was refused before its content had a place, or that never had content.
-    fn finish_without_body(mut self) -> BodyOutcome {
-        let Some(Refused { reply, why }) = self.refused.take() else {
-            return Self::lost();
-        };
-        self.note_refused_message(&reply, why);
-        self.abort(why);
-        BodyOutcome::Reply(reply)
-    }
-
-    async fn submit(&mut self, body: &mut Body, key: Option<IdempotencyKey>) -> Result<Submitted, Refused> {
-        let staged = body.take_staged();
-        let mut message = Message {
-            summary: body.summary(),
-            prefix: body.prefix(),
-            streamed_size: body.size(),
-            staged,
-            envelope: self.envelope.to_record(body.summary()),
-            entry: self.envelope.entry(&self.acceptor.relay),
-            results: Default::default(),
-        };
-        let cx = Context::new(&self.acceptor, &self.envelope);
-        let checked = contained(pin!(self.checks.finish(cx, &mut message))).await;
-        self.refusing_rule = std::mem::take(&mut message.results.refusing_rule);
-        self.dmarc_counts = message.results.dmarc_counts.take();
-        checked?;
-        if let Some(late) = &self.late {
-            late.add_refused(&mut message.envelope)?;
-        }
-        message.entry.subject = subject(message.summary);
-        message.entry.author = author(message.summary);
-        message.entry.labels = message.summary.labels(message.entry.labels.take());
-        let Message { staged, envelope, entry, .. } = message;
-        // Drop the checks, so that their memory is returned to the budget before we wait for the
-        // queue.
+    /// Frees the memory of the checks and of the content, and returns the emptied body for the next phase.
+    fn discard(&mut self) -> Option<Box<Body>> {
         self.checks = Checks::default();
-        let submitted = contain(SCOPE, pin!(body.submit(staged, envelope, entry, key))).await;
-        submitted.unwrap_or(Ok(Submitted::Unknown))
-    }
-
-    /// Returns the first answer in place of a refusal, if the message was accepted before.
-    async fn recall(&mut self, body: &mut Body, key: &IdempotencyKey, refused: Refused) -> Result<Submitted, Refused> {
-        // The queue has just been asked.
-        if matches!(refused.why, Refusal::Queue | Refusal::KeyConflict) {
-            return Err(refused);
-        }
-        // Return the memory to the budget before we wait.
-        self.checks = Checks::default();
+        let mut body = mem::take(&mut self.phase).into_body()?;
         body.discard();
-        let recalled = self.acceptor.queue.recall(key, &refused.reply).await;
-        recalled.unwrap_or(Err(refused)).map(Submitted::Repeated)
+        Some(body)
+    }
+
+    /// Whether all further steps are refused.
+    pub(super) fn is_refused(&self) -> bool {
+        matches!(self.phase, Phase::Refused { .. } | Phase::Panicked { .. })
     }
 
     /// Returns the 451 outcome for an end of content that has no matching start.
@@ -433,8 +304,11 @@ impl Transaction {
 
     /// Records for the search that the message was refused, for all its recipients.
     pub(crate) fn note_refused_message(&self, reply: &Reply, why: Refusal) {
+        self.note_refusal(self.phase.body().map(Body::summary), reply, why);
+    }
+
+    fn note_refusal(&self, summary: Option<&Summary>, reply: &Reply, why: Refusal) {
         let sender = self.envelope.sender_address();
-        let summary = self.body.as_deref().map(Body::summary);
         let message_id = summary.map(|summary| summary.fields.message_id());
         self.acceptor.refusals.note(&RefusedMail {
             recipients: self.late.as_ref().map_or(self.envelope.draft.named(), |late| &late.named),
@@ -463,14 +337,16 @@ impl Transaction {
     }
 
     /// Whether the client has begun to send the content.
-    pub(crate) fn has_content(&self) -> bool {
-        self.body.is_some()
-            || self.late.is_some()
-            || self.undecided.as_ref().is_some_and(|undecided| undecided.has_content())
+    pub(super) fn has_content(&self) -> bool {
+        !matches!(self.phase, Phase::Envelope | Phase::Panicked { body: None })
     }
 
     /// Ends a transaction whose content the transport itself has refused.
     pub(crate) fn abort(self, why: Refusal) {
+        self.record_abort(why);
+    }
+
+    fn record_abort(&self, why: Refusal) {
         let listener = self.envelope.client.listener.as_str();
         self.acceptor.metrics.refused(listener, why);
         accounting::log(&self.span, &self.envelope, "refused", None);
@@ -499,7 +375,7 @@ fn author(summary: &Summary) -> String {
 }
 
 /// Runs a step before the submission, and defers the message if it panics.
-async fn contained(step: impl Future<Output = Result<(), Refused>> + Unpin) -> Result<(), Refused> {
+pub(super) async fn contained(step: impl Future<Output = Result<(), Refused>> + Unpin) -> Result<(), Refused> {
     let result = contain(SCOPE, step).await;
     result.unwrap_or_else(|Panicked| Err(Refused::internal_error()))
 }

@@ -11,7 +11,7 @@ mod transaction;
 
 use super::{context::IngressContext, pace::Pace, refusals::Refusals, stream::Stream};
 use crate::{
-    accept::{Client, Transaction},
+    accept::{Client, TenantStage},
     auth::login::{ClientMessage, Login},
     metrics::Refusal,
 };
@@ -49,7 +49,7 @@ pub(super) struct Connection {
     out: BytesMut,
     /// The cached description of the client, for transactions and the log.
     client: Option<Arc<Client>>,
-    transaction: Option<Transaction>,
+    transaction: Option<TenantStage>,
     refusals: Refusals,
     login: Login,
     passwords: Option<password::Passwords>,
@@ -126,7 +126,7 @@ impl Connection {
             tracing::debug!(peer = %self.peer, listener = self.listener.as_str(), error = %e, "connection lost");
         }
         if let Some(t) = self.transaction.take() {
-            t.interrupt();
+            t.into_transaction().interrupt();
         }
         if self.session.tls().is_none() && !self.hidden {
             let attempt = std::mem::take(&mut self.refusals.attempt);
@@ -171,10 +171,10 @@ impl Connection {
         let deadline =
             if data { limits.data_timeout.0.saturating_sub(self.pace.silence()) } else { self.left_for_a_line() };
         let (room, release) = match &mut self.transaction {
-            Some(t) if data => (t.read_limit().await, t.release_timeout()),
+            Some(t) if data => (t.read_limit().await, t.transaction().release_timeout()),
             // A transaction also holds memory between two BDAT chunks, so its release timeout
             // applies here too.
-            Some(t) => (COMMAND_READ_BYTES, t.release_timeout()),
+            Some(t) => (COMMAND_READ_BYTES, t.transaction().release_timeout()),
             None => (COMMAND_READ_BYTES, None),
         };
         let wait = release.map_or(deadline, |release| release.min(deadline));

@@ -9,6 +9,7 @@ const OTHER_ID: &str = "X-MS-Exchange-CrossTenant-Id: 9a1e5c20-77b3-4f0e-8d42-1c
 const WRITTEN_THERE: &str =
     "X-MS-Exchange-CrossTenant-AuthAs: Internal\r\nX-MS-Exchange-CrossTenant-FromEntityHeader: Hosted\r\n";
 const SECRET: &str = "5d41402abc4b2a76b9719d911017c592aa";
+const MICROSOFT: &str = "mail.protection.outlook.com";
 const CEO: &str = "ceo@clinic.example";
 const FAR: &str = "pat@far.example";
 const SITE: &str = "\
@@ -48,12 +49,16 @@ async fn site() -> Relay {
     relay
 }
 
-/// Sends a message from the CEO with these further `fields`, by a client whose certificate has the name `provider`.
+/// Returns a client whose certificate has the name `provider`.
+fn client(provider: &str) -> Client {
+    Client { public_names: vec![provider.to_owned()], ..Client::clone(&accept::tests::mx_client()) }
+}
+
+/// Sends a message from the CEO with these further `fields`, by a client of `provider`.
 async fn send(relay: &Relay, provider: &str, sender: &str, recipients: &[&str], fields: &str) -> Replies {
-    let client = Client { public_names: vec![provider.to_owned()], ..Client::clone(&accept::tests::mx_client()) };
     let recipients: Vec<_> = recipients.iter().map(|to| ((*to).to_owned(), "")).collect();
     let content = format!("From: {CEO}\r\n{fields}\r\nHello\r\n");
-    Box::pin(relay.send(Arc::new(client), sender, &recipients, &content)).await
+    Box::pin(relay.send(Arc::new(client(provider)), sender, &recipients, &content)).await
 }
 
 /// Returns the code and the stage of the refusal, or the Submitter and whether the message leaves signed.
@@ -77,7 +82,6 @@ async fn outcome(relay: &Relay, replies: Replies) -> String {
 
 #[tokio::test]
 async fn only_the_tenant_relays_and_only_what_was_written_there_is_signed() {
-    const MICROSOFT: &str = "mail.protection.outlook.com";
     const REFUSED: &str = "550 after the content";
     let relay = site().await;
     let own = format!("{ID}{WRITTEN_THERE}");
@@ -121,7 +125,7 @@ async fn only_the_tenant_relays_and_only_what_was_written_there_is_signed() {
 #[tokio::test]
 async fn a_recipient_that_is_refused_after_its_250_bounces_and_the_others_get_the_message() {
     let relay = site().await;
-    let replies = send(&relay, "mail.protection.outlook.com", CEO, &["a@banned.example", FAR], ID).await;
+    let replies = send(&relay, MICROSOFT, CEO, &["a@banned.example", FAR], ID).await;
     assert_eq!(replies.recipients, [None, None]);
     let (leaving, others) = relay.deliver(&replies.queued.unwrap()).await;
     let ([left], [(mailbox, outcome)]) = (&leaving[..], &others[..]) else { panic!("{others:?}") };
@@ -139,4 +143,36 @@ async fn an_outsiders_mail_reaches_the_tenant_without_the_fields_that_it_trusts(
     let queued = send(&relay, "mail.example", FAR, &[CEO], &forged).await.queued.unwrap();
     let body = String::from_utf8_lossy(&queued.body).to_ascii_lowercase();
     assert!(!body.contains("x-ms-") && !body.contains(" -1\r") && body.contains("x-kept"), "{body}");
+}
+
+#[tokio::test]
+async fn a_message_that_ends_within_its_header_is_decided_at_its_end() {
+    let relay = site().await;
+    let recipients = [(FAR.to_owned(), "")];
+    for (id, expected) in [(ID, "microsoft, signed"), (OTHER_ID, "550 after the content")] {
+        let content = format!("From: {CEO}\r\n{id}{WRITTEN_THERE}");
+        let replies = Box::pin(relay.send(Arc::new(client(MICROSOFT)), CEO, &recipients, &content)).await;
+        assert_eq!(outcome(&relay, replies).await, expected);
+    }
+}
+
+#[tokio::test]
+async fn a_panic_defers_a_providers_message_before_and_after_its_tenant_is_proved() {
+    let relay = site().await;
+    let panicking_at = |step| Arc::new(Client { helo: format!("{step}.panic.example"), ..client(MICROSOFT) });
+    let recipients = [FAR, "kim@far.example"].map(|to| (to.to_owned(), ""));
+    let content = format!("From: {CEO}\r\n{ID}\r\nHello\r\n");
+    for step in ["rcpt", "data", "stream", "finish"] {
+        let replies = Box::pin(relay.send(panicking_at(step), CEO, &recipients, &content)).await;
+        assert_eq!(outcome(&relay, replies).await, "451 after the content", "{step}");
+    }
+
+    let sender = ReversePath::parse(CEO).unwrap();
+    let begun = TenantStage::mail(relay.acceptor.clone(), panicking_at("rcpt"), sender, MailParameters::default());
+    let mut stage = begun.await.unwrap();
+    for (to, expected) in [(CEO, Ok(())), (CEO, Err(451)), (FAR, Err(451))] {
+        let added = stage.rcpt(Mailbox::parse(to).unwrap(), &RcptParameters::default()).await;
+        assert_eq!(added.map_err(|refusal| refusal.refused.reply.code), expected, "{to}");
+    }
+    assert_eq!(stage.data("ESMTPS").await.unwrap_err().reply.code, 451);
 }

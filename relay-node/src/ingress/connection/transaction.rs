@@ -1,7 +1,7 @@
-//! Passes MAIL, RCPT, DATA and the content from the session to its [`Transaction`].
+//! Passes MAIL, RCPT, DATA and the content from the session to its [`Transaction`], behind a [`TenantStage`].
 use super::{Connection, Disconnect};
 use crate::{
-    accept::{Client, Refused, RefusedMail, Transaction},
+    accept::{Client, Refused, RefusedMail, TenantStage, Transaction},
     ingress::{pace::Pace, refusals::path, stream::Stream},
     metrics::Refusal,
 };
@@ -21,7 +21,7 @@ impl Connection {
             return self.refuse(refused);
         }
         let acceptor = self.context.acceptor.clone();
-        match Transaction::mail(acceptor, self.client(), path, parameters).await {
+        match TenantStage::mail(acceptor, self.client(), path, parameters).await {
             Ok(transaction) => {
                 self.transaction = Some(transaction);
                 Verdict::Accept
@@ -69,7 +69,7 @@ impl Connection {
 
     pub(super) async fn data(&mut self) -> Verdict {
         self.pace = Pace::new();
-        if self.transaction.as_ref().is_some_and(Transaction::is_own_mail) {
+        if self.transaction.as_ref().is_some_and(|stage| stage.transaction().is_own_mail()) {
             self.session.handle(server::Event::OwnMail);
         }
         let begun = match &mut self.transaction {
@@ -97,7 +97,7 @@ impl Connection {
 
     /// Ends the transaction after the session has refused its content.
     pub(super) fn abort(&mut self) {
-        if let Some(transaction) = self.transaction.take() {
+        if let Some(transaction) = self.transaction.take().map(TenantStage::into_transaction) {
             let why = if self.session.is_too_big() { Refusal::Size } else { Refusal::Content };
             if let Some(reply) = self.session.take_content_refusal() {
                 transaction.note_refused_message(&reply, why);
@@ -148,8 +148,7 @@ impl Connection {
         if refused.is_empty() {
             return;
         }
-        let transaction = self.transaction.as_ref();
-        let sender = transaction.map(|t| t.reverse_path().to_string());
+        let sender = self.transaction.as_ref().map(|stage| stage.transaction().reverse_path().to_string());
         let client = self.client();
         // The transaction has recorded its own refusal, which comes first.
         let recorded = usize::from(self.refusals.is_by_transaction());
@@ -173,10 +172,11 @@ impl Connection {
         if let Some(sender) = path(command, "MAIL") {
             let mail = RefusedMail::new(client, sender, reply, reason);
             self.context.acceptor.refusals.note(&mail);
-        } else if let Some(transaction) = &self.transaction {
+        } else if let Some(stage) = &self.transaction {
+            let transaction = stage.transaction();
             if let Some(mailbox) = path(command, "RCPT") {
                 transaction.note_refused_recipient(mailbox.to_owned(), reply, reason, "");
-            } else if reply.code == 552 && !transaction.has_content() {
+            } else if reply.code == 552 && !stage.has_content() {
                 transaction.note_refused_message(reply, Refusal::Size);
             }
         }
