@@ -20,7 +20,10 @@ mod tests;
 
 use bytes::Bytes;
 use jiff::Timestamp;
-use sealane_records::v1::{self, CertifiedMail};
+use sealane_records::{
+    Origin,
+    v1::{self, CertifiedMail},
+};
 use sealane_types::{CHUNK_SIZE, MessageId, sanitize};
 use sealane_wording::Style;
 
@@ -105,7 +108,7 @@ impl Dsn<'_> {
         let envelope = self.record.envelope.as_ref();
         let entry = self.record.entry.as_ref();
         envelope.is_some_and(|e| e.certified() == CertifiedMail::Offer)
-            && entry.is_some_and(|e| e.listener == "certified")
+            && entry.and_then(v1::EntryRecord::origin) == Some(Origin::Letter)
     }
 }
 

@@ -6,12 +6,6 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-/// The `listener` in the entry record of an outgoing report.
-pub const TLS_LISTENER: &str = "tls-report";
-/// The same for a DMARC report.
-pub const DMARC_LISTENER: &str = "dmarc-report";
-/// The MT-PRIORITY that makes the cluster's own mail bulk mail. It is the lowest (RFC 6710).
-pub const OWN_BULK_PRIORITY: i8 = -9;
 /// The number of days before today for which received reports are kept.
 pub const RETENTION_DAYS: u32 = 30;
 /// Maximum bytes of the rows that are counted for one domain in one day: about 1000 sources.

@@ -3,10 +3,13 @@
 //!
 //! To prevent loops between autoresponders, automatic mail is not answered, the answer has the null
 //! sender, and each sender gets only a few answers a day.
-use crate::accept::trust;
+use crate::{
+    accept::trust,
+    queue::outbox::{Outbox, OwnMail},
+};
 use bytes::Bytes;
 use jiff::{Timestamp, fmt::rfc2822, tz::TimeZone};
-use sealane_client::{Content, Submission, SubmitClient};
+use sealane_client::Submission;
 use sealane_content::answer_revocation_request;
 use sealane_policy::{Addressed, ContentRule, PolicySnapshot};
 use sealane_runtime::{
@@ -15,8 +18,8 @@ use sealane_runtime::{
     world,
 };
 use sealane_smtp::xtext;
-use sealane_types::{Mailbox, MessageId, TraceContext};
-use sealane_wire::v1;
+use sealane_types::{Mailbox, MessageId};
+use sealane_wire::{Origin, v1};
 use std::{collections::HashMap, pin::pin, sync::Arc, time::Duration};
 use tokio::{
     sync::{mpsc, watch},
@@ -32,7 +35,6 @@ const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 /// The maximum number of senders tracked. When the table is full, new senders get no answer until
 /// entries expire after a day.
 const MAX_SENDERS: usize = 10_000;
-const SUBMIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A filter on accepted mail that passes CRL requests to the task that answers them.
 #[derive(Debug, Clone)]
@@ -113,14 +115,8 @@ impl Senders {
     }
 }
 
-/// Answers requests until `stop` is cancelled. `relay` and `hostname` are the names of this relay.
-pub(crate) async fn run(
-    relay: String,
-    hostname: String,
-    submit: SubmitClient,
-    mut requests: Requests,
-    stop: CancellationToken,
-) {
+/// Answers requests until `stop` is cancelled.
+pub(crate) async fn run(outbox: Outbox, mut requests: Requests, stop: CancellationToken) {
     let mut senders = Senders::default();
     while let Some(Some(request)) = stop.run_until_cancelled(requests.recv()).await {
         let Request { rule, sender, .. } = &request;
@@ -138,14 +134,13 @@ pub(crate) async fn run(
             tracing::warn!(rule, sender, "asks too often for revocation lists: not answered");
             continue;
         }
-        let Some(shard) = submit.choose_shard() else {
+        let Ok(id) = outbox.new_id() else {
             tracing::warn!(rule, sender, "no shard has a leader: request not answered");
             continue;
         };
-        let mut answer = submission(submit.new_id(shard), &request, &text, &relay, &hostname, world::now_ms());
-        request.policy.plan_own_mail(&mut answer.envelope, Addressed::Named);
-        match submit.submit(answer, Instant::now() + SUBMIT_TIMEOUT).await {
-            Ok(_durable) => tracing::info!(rule, sender, "revocation lists sent"),
+        let answer = answer(id, &request, &text, &outbox.hostname, world::now_ms());
+        match outbox.post(answer, &request.policy).await {
+            Ok(()) => tracing::info!(rule, sender, "revocation lists sent"),
             Err(error) => tracing::warn!(rule, sender, %error, "revocation lists not sent"),
         }
     }
@@ -153,7 +148,7 @@ pub(crate) async fn run(
 
 /// Builds the answer to a request. It has the null sender, so that it cannot bounce (RFC 3834
 /// section 3.3).
-fn submission(id: MessageId, request: &Request, text: &str, relay: &str, hostname: &str, now_ms: u64) -> Submission {
+fn answer(id: MessageId, request: &Request, text: &str, hostname: &str, now_ms: u64) -> OwnMail {
     let at = i64::try_from(now_ms).ok();
     let at = at.and_then(|ms| Timestamp::from_millisecond(ms).ok());
     let at = at.unwrap_or(Timestamp::UNIX_EPOCH).to_zoned(TimeZone::UTC);
@@ -169,26 +164,18 @@ fn submission(id: MessageId, request: &Request, text: &str, relay: &str, hostnam
          Message-ID: <{id}@{hostname}>\r\n{in_reply_to}Auto-Submitted: auto-replied\r\nMIME-Version: 1.0\r\n\
          Content-Type: text/plain; charset=us-ascii\r\n\r\n{text}"
     );
-    Submission {
+    OwnMail {
         id,
+        origin: Origin::CrlAnswer,
+        rule: format!("Content/{}", request.rule.document().name),
+        message_id: String::new(),
         envelope: v1::Envelope {
             recipients: vec![v1::Recipient { mailbox: to.clone(), ..Default::default() }],
-            body_type: v1::BodyType::BodyType7bit.into(),
             smtputf8: !(from.is_ascii() && to.is_ascii()),
             ..Default::default()
         },
-        entry: v1::EntryRecord {
-            listener: "crl-service".into(),
-            rule: format!("Content/{}", request.rule.document().name),
-            relay: relay.to_owned(),
-            accepted_at_ms: now_ms,
-            ..Default::default()
-        },
-        trace: TraceContext::default(),
-        size: content.len() as u64,
-        check: sealane_wire::BodyCheck::of(content.as_ref()),
-        content: Content::Inline(content.into()),
-        lease: false,
+        addressed: Addressed::Named,
+        content: content.into(),
     }
 }
 

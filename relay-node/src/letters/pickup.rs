@@ -20,8 +20,8 @@ pub(crate) use ask_control_plane::{Action, Visit};
 pub(crate) use link::{Link, Subject, hide_links, parse_code};
 
 use crate::{
-    letters::outbox::{Addressing, Outbox, mailer_daemon},
-    queue::lease::Lease,
+    letters::addressing::{Addressing, mailer_daemon},
+    queue::{lease::Lease, outbox::Outbox},
 };
 use content::ContentReader;
 use sealane_client::{Members, PickupClient};
@@ -150,6 +150,6 @@ impl Pickups {
             fields,
             require_tls: registration.require_tls,
         };
-        outbox.send(addressing, mail).await
+        addressing.send(outbox, mail).await
     }
 }

@@ -10,13 +10,12 @@ use crate::{
     health::HealthReporter,
     letters::{
         certified::{self, Certifier},
-        outbox::Outbox,
         pickup::{self, Pickups},
     },
     memory::body_cache::BodyCache,
     metrics::IngressMetrics,
     protection::{KeyFinder, Protector},
-    queue::{callout::CalloutClient, signing::SigningQueue},
+    queue::{callout::CalloutClient, outbox::Outbox, signing::SigningQueue},
     reports::{self, DmarcCounter, Inbox, Sessions},
     resolve::{
         AddressGuard, Resolver, ResolverOptions,
@@ -188,12 +187,7 @@ fn letters(
     protector: Arc<Protector>,
     tasks: &Tasks,
 ) -> anyhow::Result<(Arc<Certifier>, Arc<Pickups>)> {
-    let outbox = Outbox {
-        relay: config.name.clone(),
-        hostname: config.hostname.clone(),
-        submit: cluster.submit.clone(),
-        policy: cluster.policy.clone(),
-    };
+    let outbox = outbox(config, cluster);
     let pickups = Arc::new(Pickups::new(pickup::Context {
         outbox: outbox.clone(),
         url: config.pickup.url()?,
@@ -223,10 +217,7 @@ fn start_reports(
 ) -> (Sessions, Inbox) {
     let sessions = Sessions::default();
     let context = reports::Context {
-        name: config.name.clone(),
-        hostname: config.hostname.clone(),
-        submit: cluster.submit.clone(),
-        policy: cluster.policy.clone(),
+        outbox: outbox(config, cluster),
         resolver: internet.resolver.clone(),
         web: internet.web.clone(),
         sessions: sessions.clone(),
@@ -240,8 +231,15 @@ fn start_reports(
 /// Starts the task that answers requests for CRLs, and returns its inbox.
 fn start_crl_answers(config: &RelayNodeConfig, cluster: &Cluster, tasks: &Tasks) -> RequestInbox {
     let (inbox, requests) = RequestInbox::new(cluster.policy.clone());
-    let name = config.name.clone();
-    let hostname = config.hostname.clone();
-    tasks.spawn(crl_answers::run(name, hostname, cluster.submit.clone(), requests, tasks.draining()));
+    tasks.spawn(crl_answers::run(outbox(config, cluster), requests, tasks.draining()));
     inbox
+}
+
+fn outbox(config: &RelayNodeConfig, cluster: &Cluster) -> Outbox {
+    Outbox {
+        relay: config.name.clone(),
+        hostname: config.hostname.clone(),
+        submit: cluster.submit.clone(),
+        policy: cluster.policy.clone(),
+    }
 }

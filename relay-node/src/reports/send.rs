@@ -1,24 +1,23 @@
 //! Sends the reports that are due, by HTTPS or through the queue.
 use super::{Context, store::Store};
-use crate::resolve::WebAddress;
-use anyhow::Context as _;
+use crate::{
+    queue::outbox::{OwnMail, PostError},
+    resolve::WebAddress,
+};
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
-use sealane_client::{Content, Submission, SubmitError};
+use sealane_client::SubmitError;
 use sealane_mail_checks::report_addresses;
 use sealane_policy::Addressed;
 use sealane_reports::{Report, addresses, dmarc, tls, web_addresses};
-use sealane_runtime::{blocking, world};
-use sealane_types::{Mailbox, MessageId, Notify, TraceContext};
+use sealane_runtime::blocking;
+use sealane_types::{Mailbox, MessageId, Notify};
 use sealane_wire::{
-    reports::{DMARC_LISTENER, OWN_BULK_PRIORITY, TLS_LISTENER},
+    Origin,
     v1::{self, ReportKind},
 };
 use sha2::{Digest, Sha256};
-use std::time::Duration;
-use tokio::time::Instant;
 
-const SUBMIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The number of HTTPS attempts, ten minutes apart, after which a TLS report is sent by mail instead,
 /// if the domain also publishes a mail address.
 const MAX_POST_ATTEMPTS: u32 = 3;
@@ -36,8 +35,7 @@ enum Attempt {
 pub(crate) async fn send_due(context: &Context, store: &impl Store, kind: ReportKind) -> anyhow::Result<()> {
     // Another relay may have a key for TLS reports. DMARC reports are switched off for all, and are then discarded.
     while kind == ReportKind::Dmarc || context.submitter(kind).is_some() {
-        let shard = context.submit.choose_shard();
-        let id = context.submit.new_id(shard.context("no shard has a leader")?);
+        let id = context.outbox.new_id()?;
         let request = v1::TakeTlsReportRequest { message_id: id.as_bytes().to_vec().into(), kind: kind.into() };
         let Some(record) = store.take(request).await? else {
             break;
@@ -134,7 +132,10 @@ async fn mail(
     write: impl FnOnce(i64) -> std::io::Result<String>,
 ) -> anyhow::Result<Attempt> {
     let domain = record.domain();
-    let kind = name(record.kind());
+    let (kind, origin) = match record.kind() {
+        ReportKind::Tls => ("TLS", Origin::TlsReport),
+        ReportKind::Dmarc => ("DMARC", Origin::DmarcReport),
+    };
     if to.is_empty() {
         tracing::info!(domain, "no {kind} report: the domain takes none by mail");
         return Ok(Attempt::Finished);
@@ -143,15 +144,19 @@ async fn mail(
     // identical content.
     let id = MessageId::from_slice(&record.message_id)?;
     let date = i64::try_from(id.time_ms() / 1000)?;
-    let content = blocking::in_place(|| write(date))?;
-    let mut submission = submission(id, record, to, content, &context.name);
-    if let Some(policy) = &*context.policy.borrow() {
-        policy.plan_own_mail(&mut submission.envelope, Addressed::Named);
-    }
-    let until = Instant::now() + SUBMIT_TIMEOUT;
-    match context.submit.submit(submission, until).await {
-        Ok(_durable) => tracing::info!(domain, message_id = %id, "{kind} report sent"),
-        Err(error @ SubmitError::Rejected(_)) => {
+    let mail = OwnMail {
+        id,
+        origin,
+        rule: format!("{kind} report for {domain}"),
+        message_id: String::new(),
+        envelope: envelope(record.kind(), to),
+        addressed: Addressed::Named,
+        content: blocking::in_place(|| write(date))?.into(),
+    };
+    let policy = context.outbox.current_policy()?;
+    match context.outbox.post(mail, &policy).await {
+        Ok(()) => tracing::info!(domain, message_id = %id, "{kind} report sent"),
+        Err(error @ PostError::Submit(SubmitError::Rejected(_))) => {
             tracing::error!(domain, %error, "{kind} report dropped")
         }
         Err(error) => return Err(error.into()),
@@ -159,46 +164,17 @@ async fn mail(
     Ok(Attempt::Finished)
 }
 
-fn name(kind: ReportKind) -> &'static str {
-    match kind {
-        ReportKind::Tls => "TLS",
-        ReportKind::Dmarc => "DMARC",
-    }
-}
-
-/// Builds the queue submission for a report. It has the null sender, so that it cannot bounce.
-fn submission(id: MessageId, record: &v1::TlsReportRecord, to: &[Mailbox], content: String, relay: &str) -> Submission {
-    let kind = record.kind();
-    let (listener, priority) = match kind {
-        ReportKind::Tls => (TLS_LISTENER, 0),
-        ReportKind::Dmarc => (DMARC_LISTENER, OWN_BULK_PRIORITY),
-    };
+/// Returns the envelope of a report. It has the null sender, so that it cannot bounce.
+fn envelope(kind: ReportKind, to: &[Mailbox]) -> v1::Envelope {
     let recipients = to.iter().map(|mailbox| v1::Recipient {
         mailbox: mailbox.as_given().to_owned(),
         notify: Notify::NEVER.bits(),
         ..Default::default()
     });
-    Submission {
-        id,
-        envelope: v1::Envelope {
-            recipients: recipients.collect(),
-            body_type: v1::BodyType::BodyType7bit.into(),
-            // This matches a TLS report's own `TLS-Required: No` field.
-            tls_optional: kind == ReportKind::Tls,
-            priority: priority.into(),
-            ..Default::default()
-        },
-        entry: v1::EntryRecord {
-            listener: listener.into(),
-            rule: format!("{} report for {}", name(kind), record.domain()),
-            relay: relay.to_owned(),
-            accepted_at_ms: world::now_ms(),
-            ..Default::default()
-        },
-        trace: TraceContext::default(),
-        size: content.len() as u64,
-        check: sealane_wire::BodyCheck::of(content.as_ref()),
-        content: Content::Inline(content.into()),
-        lease: false,
+    v1::Envelope {
+        recipients: recipients.collect(),
+        // This matches a TLS report's own `TLS-Required: No` field.
+        tls_optional: kind == ReportKind::Tls,
+        ..Default::default()
     }
 }

@@ -1,16 +1,16 @@
 //! The reporting task. It uploads counts to the control plane, sends the reports that are due, and
 //! parses incoming reports.
 use super::{DmarcCounter, Sessions, inbox::Arrived, read::keep, send::send_due, store::Cluster, upload::Uploader};
-use crate::resolve::{Resolver, sts::WebClient};
-use sealane_client::{AnyNode, Members, SubmitClient};
-use sealane_policy::{PolicySnapshot, in_use};
+use crate::{
+    queue::outbox::Outbox,
+    resolve::{Resolver, sts::WebClient},
+};
+use sealane_client::{AnyNode, Members};
+use sealane_policy::in_use;
 use sealane_runtime::panics::{Scope, contain};
 use sealane_wire::v1::ReportKind;
 use std::{sync::Arc, time::Duration};
-use tokio::{
-    sync::watch,
-    time::{sleep, timeout},
-};
+use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 /// The interval between uploads of counts, each of which is a Raft log entry, and between checks for
@@ -22,11 +22,7 @@ const LAST_UPLOAD_TIMEOUT: Duration = Duration::from_secs(2);
 /// The dependencies of the reporting task.
 #[derive(Debug)]
 pub(crate) struct Context {
-    /// The name of this relay in the cluster.
-    pub(crate) name: String,
-    pub(crate) hostname: String,
-    pub(crate) submit: SubmitClient,
-    pub(crate) policy: watch::Receiver<Option<Arc<PolicySnapshot>>>,
+    pub(crate) outbox: Outbox,
     pub(crate) resolver: Arc<Resolver>,
     /// The client for domains that receive reports by HTTPS.
     pub(crate) web: WebClient,
@@ -38,13 +34,14 @@ impl Context {
     /// Returns the name that our reports give as their submitter, or `None` if this relay must send none.
     /// It has an active DKIM key (RFC 8460 section 5.3, RFC 9990 section 3.5.2).
     pub(super) fn submitter(&self, kind: ReportKind) -> Option<String> {
-        let policy = self.policy.borrow().clone()?;
+        let Outbox { hostname, policy, .. } = &self.outbox;
+        let policy = policy.borrow().clone()?;
         match kind {
             ReportKind::Tls => {
-                let document = policy.dkim_keys().of(&self.hostname)?;
-                document.keys.iter().any(in_use).then(|| self.hostname.clone())
+                let document = policy.dkim_keys().of(hostname)?;
+                document.keys.iter().any(in_use).then(|| hostname.clone())
             }
-            ReportKind::Dmarc => policy.dmarc_report_submitter(&self.hostname).map(str::to_owned),
+            ReportKind::Dmarc => policy.dmarc_report_submitter(hostname).map(str::to_owned),
         }
     }
 }

@@ -5,13 +5,12 @@ use crate::{
     config::{LoginConfig, RelayNodeConfig},
     letters::{
         certified::{self, Certifier},
-        outbox::Outbox,
         pickup::{self, Pickups},
     },
     memory::body_cache::BodyCache,
     metrics::IngressMetrics,
     protection::{KeyFinder, Protector},
-    queue::{callout::CalloutClient, signing::SigningQueue},
+    queue::{callout::CalloutClient, outbox::Outbox, signing::SigningQueue},
     reports::Inbox,
     resolve::{Resolver, ResolverOptions},
 };
@@ -102,16 +101,15 @@ pub(crate) fn accept_services(members: Members, policy: Policy, stop: &Cancellat
     }
 }
 
+pub(crate) fn outbox(submit: SubmitClient, policy: Policy) -> Outbox {
+    Outbox { relay: "relay-1".into(), hostname: "relay.example".into(), submit, policy }
+}
+
 /// Returns the services that delivery shares with the rest of a relay, which has no cluster.
 pub(crate) fn delivery_services(policy: Policy) -> crate::delivery::Services {
     let (members, stop) = no_cluster();
     let accept = accept_services(members.clone(), policy.clone(), &stop);
-    let outbox = Outbox {
-        relay: "relay-1".into(),
-        hostname: "relay.example".into(),
-        submit: accept.submit.clone(),
-        policy: policy.clone(),
-    };
+    let outbox = outbox(accept.submit.clone(), policy.clone());
     let pickups = Arc::new(Pickups::new(pickup::Context {
         outbox: outbox.clone(),
         url: None,

@@ -9,7 +9,7 @@ use sealane_policy::Addressed;
 use sealane_state_machine::queries::StoredMessage;
 use sealane_types::{MessageId, Notify};
 use sealane_wire::{
-    domain_of,
+    Origin, domain_of,
     v1::{self, Outcome},
 };
 
@@ -105,13 +105,9 @@ impl ResultRecorder {
             id: Bytes::copy_from_slice(id.as_bytes()),
             envelope: Some(envelope),
             entry: Some(v1::EntryRecord {
-                listener: "dsn".into(),
-                rule: format!("{kind} of {}", message.id),
-                relay: self.node.clone(),
-                accepted_at_ms: now,
                 // This must match the Message-ID field in the DSN's header.
                 message_id: format!("{id}@{}", self.hostname),
-                ..Default::default()
+                ..Origin::Dsn.entry(format!("{kind} of {}", message.id), self.node.clone(), now)
             }),
             trace: message.record.trace.clone(),
             size: notification.body.len() as u64,

@@ -18,7 +18,7 @@ use sealane_scheduler::retry_at;
 use sealane_state_machine::queries::{self, StoredMessage};
 use sealane_types::{GroupId, MessageId};
 use sealane_wire::{
-    message_id,
+    Origin, message_id,
     v1::{self, Outcome, command::Op, command_reply::Result as Answer, recipient_record::State},
 };
 use std::{collections::BTreeMap, sync::Arc};
@@ -286,7 +286,7 @@ impl ResultRecorder {
                 let effective = matches!(c.reply.result, Some(Answer::Counted(n)) if n.effective > 0);
                 if effective {
                     failures.log();
-                    let is_dsn = message.record.entry.as_ref().is_some_and(|entry| entry.listener == "dsn");
+                    let is_dsn = message.record.entry.as_ref().and_then(v1::EntryRecord::origin) == Some(Origin::Dsn);
                     if is_dsn && outcomes.contains(&Outcome::Failed) {
                         self.metrics.dsn_lost();
                     }

@@ -10,7 +10,6 @@ use sealane_mutants::mutant;
 use sealane_scheduler::{WorkItem, destination_domain};
 use sealane_state_machine::queries::{self, StoredMessage};
 use sealane_types::MessageId;
-use sealane_wire::reports::{DMARC_LISTENER, TLS_LISTENER};
 use sealane_wire::v1::{self, command::Op, command_reply::Result as Answer, recipient_record::State};
 
 /// Pause after a proposal that was refused.
@@ -18,10 +17,6 @@ const REFUSAL_PAUSE: std::time::Duration = std::time::Duration::from_millis(50);
 
 /// Pause before giving up a batch while the shard's quorum is not answering.
 const NO_QUORUM_PAUSE: std::time::Duration = std::time::Duration::from_millis(200);
-
-/// The `listener` values in the entry records of messages that Sealane generates itself, such as
-/// DSNs.
-const INTERNAL_LISTENERS: [&str; 5] = ["dsn", TLS_LISTENER, DMARC_LISTENER, "certified", "crl-service"];
 
 /// Sleeps before a failed batch is returned, because the dispatcher would assign it again
 /// immediately.
@@ -214,7 +209,7 @@ fn event(offer: Offer, recipients: Vec<u32>, epoch: u64, validity: Validity) -> 
     let check = m.record.body_check().fastest();
     let envelope = m.record.envelope.unwrap_or_default();
     let entry = m.record.entry.unwrap_or_default();
-    let own = INTERNAL_LISTENERS.contains(&entry.listener.as_str());
+    let own = entry.origin().is_some();
     let recipients = recipients
         .into_iter()
         .filter_map(|n| {

@@ -3,8 +3,7 @@ use prost::Message;
 use sealane_scheduler::SenderKey;
 use sealane_state_machine::queries::StoredMessage;
 use sealane_wire::{
-    domain_of, gates,
-    reports::DMARC_LISTENER,
+    Origin, domain_of, gates,
     v1::recipient_record::State,
     versions::{ENVELOPE, UNANNOUNCED_RELAY_VERSION},
 };
@@ -12,7 +11,7 @@ use sealane_wire::{
 pub(super) fn key(m: &StoredMessage) -> SenderKey {
     let submitter = m.record.entry.as_ref().map_or("", |e| e.submitter.as_str());
     let mut key = SenderKey::of_submitter(submitter);
-    key.is_own_bulk = m.record.entry.as_ref().is_some_and(|e| e.listener == DMARC_LISTENER);
+    key.is_own_bulk = m.record.entry.as_ref().and_then(|e| e.origin()).is_some_and(Origin::is_bulk);
     key.is_suspect = m.recipients.iter().any(|r| r.dead_holders > 0 && r.state() == State::Waiting);
     let Some(envelope) = &m.record.envelope else {
         return key;

@@ -2,7 +2,7 @@
 use super::{Finding, relay_health::printable, warn};
 use sealane_cluster_admin::{Cluster, NODE_TIMEOUT};
 use sealane_runtime::world::now_ms;
-use sealane_wire::v1;
+use sealane_wire::{Origin, v1};
 
 /// How far back the check looks, in milliseconds.
 const PERIOD_MS: u64 = 24 * 3_600_000;
@@ -28,7 +28,7 @@ pub(super) async fn check(cluster: &Cluster) -> Option<Finding> {
 
 /// `messages` are the newest first.
 fn evaluate(messages: &[v1::MessageSummary], has_more: bool) -> Option<Finding> {
-    let mut lost = messages.iter().filter(|m| m.reception.as_ref().is_some_and(|r| r.listener == "dsn"));
+    let mut lost = messages.iter().filter(|m| m.reception.as_ref().is_some_and(|r| r.origin() == Some(Origin::Dsn)));
     let latest = lost.next()?;
     let count = match (lost.count() + 1, has_more) {
         (1, false) => "1 bounce or other DSN was".to_owned(),

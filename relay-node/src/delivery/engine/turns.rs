@@ -27,7 +27,7 @@ use crate::{
 };
 use sealane_policy::{Destination, Limits, PolicySnapshot, host_key, source_of};
 use sealane_quota::TokenKind;
-use sealane_wire::reports::OWN_BULK_PRIORITY;
+use sealane_wire::Origin;
 use std::{
     borrow::Cow,
     future::{pending, ready},
@@ -106,7 +106,7 @@ impl<'a> Turns<'a> {
         }
         let source = policy.egress(&envelope.submitter, domain).map(source_of);
         let is_bulk = policy.submitters().is_bulk(&envelope.submitter)
-            || (envelope.own && envelope.parameters.priority == OWN_BULK_PRIORITY);
+            || (envelope.own && envelope.parameters.priority == Origin::BULK_PRIORITY);
         Self {
             name,
             limits,

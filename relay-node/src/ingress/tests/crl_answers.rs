@@ -48,10 +48,9 @@ async fn a_request_for_revocation_lists_is_answered_and_an_automatic_message_is_
         }),
     ]);
     let stop = CancellationToken::new();
-    let name = "relay-1".to_owned();
-    let hostname = "relay.example".to_owned();
+    let outbox = fakes::outbox(relay.submit.clone(), watch::channel(None).1);
     let requests = relay.requests.take().unwrap();
-    let answering = tokio::spawn(answer(name, hostname, relay.submit.clone(), requests, stop.clone()));
+    let answering = tokio::spawn(answer(outbox, requests, stop.clone()));
     let issuer = data_encoding::BASE64.encode(&issuer);
     let request = |fields: &str| {
         format!(

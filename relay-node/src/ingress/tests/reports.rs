@@ -71,10 +71,7 @@ fn context(relay: &Relay, dns: SocketAddr) -> Context {
     let document = v1::Document { kind: Some(Document::DkimKey(keys)) };
     let policy = PolicySnapshot::new(1, [document]).unwrap();
     Context {
-        name: "relay-1".into(),
-        hostname: "relay.example".into(),
-        submit: relay.submit.clone(),
-        policy: watch::channel(Some(Arc::new(policy))).1,
+        outbox: fakes::outbox(relay.submit.clone(), watch::channel(Some(Arc::new(policy))).1),
         resolver: resolver(dns),
         web: web(RootCertStore::empty()),
         sessions: Sessions::default(),

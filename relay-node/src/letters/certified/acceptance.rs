@@ -8,7 +8,7 @@ use super::{
     keys,
 };
 use crate::{
-    letters::outbox::{Addressing, mailer_daemon},
+    letters::addressing::{Addressing, mailer_daemon},
     queue::lease::{ControlPlane, Lease},
 };
 use anyhow::{Context as _, ensure};
@@ -105,7 +105,7 @@ impl Certifier {
                 fields: Vec::new(),
                 require_tls: acceptance.require_tls,
             };
-            self.context.outbox.send(addressing, acceptance.mail.clone())
+            addressing.send(&self.context.outbox, acceptance.mail.clone())
         };
         match retry(send).await {
             Ok(()) => tracing::info!(tx, to, "certified message accepted for a domain"),

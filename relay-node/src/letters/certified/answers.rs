@@ -6,7 +6,7 @@ use super::{
     reply::{Reply, ReplyMeaning},
 };
 use crate::{
-    letters::outbox::{Addressing, mailer_daemon},
+    letters::addressing::{Addressing, mailer_daemon},
     queue::lease::{ControlPlane, Lease},
 };
 use sealane_evidence::certified::{DomainAnswer, Offer, OfferDsn, answered, attachment};
@@ -251,6 +251,6 @@ impl Certifier {
             require_tls: false,
         };
         let mail = explanation.compose(policy.domains().wording_style(&offer.from));
-        self.context.outbox.send(addressing, mail).await
+        addressing.send(&self.context.outbox, mail).await
     }
 }

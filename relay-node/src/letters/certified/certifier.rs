@@ -3,12 +3,15 @@
 use super::{MAX_CERTIFIED_BYTES, receipt, store::Cluster};
 use crate::{
     letters::{
+        addressing::Addressing,
         letter::{self, Lifetime},
-        outbox::{Addressing, Outbox},
         pickup::Pickups,
     },
     protection::{Lookup, MessageFacts, OutboundMessage, ProtectionFailure, Protector},
-    queue::lease::{ControlPlane, HopFailure, Lease, LeasedRecipient, OutcomeKind, RecipientOutcome},
+    queue::{
+        lease::{ControlPlane, HopFailure, Lease, LeasedRecipient, OutcomeKind, RecipientOutcome},
+        outbox::Outbox,
+    },
 };
 use anyhow::{Context as _, ensure};
 use futures_util::StreamExt;
@@ -326,7 +329,7 @@ impl Certifier {
         let link = self.context.pickups.new_offer_url(lease, recipient.number, &offer);
         let link = link.await?;
         let mail = compose_offer(&offer, note, sealed, link.as_deref(), deadline_ms, policy);
-        self.context.outbox.send(addressing, mail).await?;
+        addressing.send(&self.context.outbox, mail).await?;
         tracing::info!(message_id = %id, to = offer.to, "certified message offered");
         self.follow(lease, recipient, true).await
     }

@@ -1,6 +1,6 @@
 //! The receipt that is mailed to the sender of an accepted message.
 use super::{Certifier, keys};
-use crate::letters::outbox::{Addressing, mailer_daemon};
+use crate::letters::addressing::{Addressing, mailer_daemon};
 use sealane_content::{ContentFormat, decode_field_text};
 use sealane_evidence::{
     certified::{DomainAnswer, MailboxAnswer, Offer},
@@ -97,7 +97,7 @@ impl Certifier {
         };
         let mail = receipt.compose(policy.domains().wording_style(&offer.from));
         let id = receipt_id(&record)?;
-        self.context.outbox.send_once(id, addressing, mail).await?;
+        addressing.send_once(&self.context.outbox, id, mail).await?;
         if record.summary.is_some() {
             let erase = self.store.follow(v1::FollowOfferOp {
                 message: record.message,

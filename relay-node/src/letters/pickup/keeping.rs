@@ -6,8 +6,8 @@
 use super::{Pickups, Subject, new_registration, sender_of};
 use crate::{
     letters::{
+        addressing::mailer_daemon,
         letter::{self, Lifetime},
-        outbox::mailer_daemon,
     },
     queue::lease::{HopFailure, Lease, LeasedRecipient, RecipientOutcome},
 };
