@@ -281,7 +281,7 @@ pub fn tls_refusals(t: &impl ReadTables, now_ms: u64) -> Result<Vec<v1::TlsRefus
     tls_refusals::latest(t, now_ms)
 }
 
-/// Returns whether [`Op::TakeTlsReport`](v1::command::Op::TakeTlsReport) would find a report to
+/// Returns whether [`Op::TakeReport`](v1::command::Op::TakeReport) would find a report to
 /// send or rows to clean up.
 pub fn report_is_due(t: &impl ReadTables, kind: v1::ReportKind, now_ms: u64) -> Result<bool, TableError> {
     reports::find(t, kind, now_ms).map(|found| found != reports::DueWork::Nothing)

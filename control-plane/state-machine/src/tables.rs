@@ -50,7 +50,7 @@ pub enum Table {
     PolicyHistory = 14,
     /// domain → `StsPolicyRecord`; empty key → number of policies (u64 BE)
     StsPolicy = 15,
-    /// day (u32 BE), domain → `TlsReportRecord`; day, 0, relay → `TlsCounterRecord`
+    /// day (u32 BE), domain → `OutgoingReportRecord`; day, 0, relay → `ReportCounterRecord`
     TlsReport = 16,
     /// domain, 0, day (u32 BE), organisation → `ReceivedTlsReport`
     TlsReceived = 17,

@@ -85,7 +85,7 @@ fn main() -> Result<()> {
         .boxed(".sealane.v1.ProtectionDocument.learning")
         .boxed(".sealane.v1.ProtectionDocument.answers")
         .boxed(".sealane.v1.SubmitterDocument.tenant")
-        .boxed(".sealane.v1.CountTlsSessionsOp.received_dmarc")
+        .boxed(".sealane.v1.AddReportDataOp.received_dmarc")
         .boxed(".sealane.v1.TakeTlsReportReply.report")
         .boxed(".sealane.v1.RestoreClusterOp.acme")
         .boxed(".sealane.v1.RestoreClusterOp.caveats")

@@ -116,7 +116,7 @@ impl v1::ReceivedDmarcDay {
     }
 }
 
-impl v1::TlsReportRecord {
+impl v1::OutgoingReportRecord {
     /// Returns the kind of the report.
     pub fn kind(&self) -> ReportKind {
         match self.dmarc {

@@ -61,7 +61,7 @@ pub(crate) async fn send_due(context: &Context, store: &impl Store, kind: Report
 
 async fn send_tls(
     context: &Context,
-    record: &v1::TlsReportRecord,
+    record: &v1::OutgoingReportRecord,
     sessions: &v1::TlsSessions,
     submitter: &str,
 ) -> anyhow::Result<Attempt> {
@@ -85,7 +85,7 @@ async fn send_tls(
 
 async fn send_dmarc(
     context: &Context,
-    record: &v1::TlsReportRecord,
+    record: &v1::OutgoingReportRecord,
     counts: &v1::DmarcCounts,
     submitter: &str,
 ) -> anyhow::Result<Attempt> {
@@ -127,7 +127,7 @@ async fn post_to(context: &Context, url: &str, body: Bytes) -> anyhow::Result<()
 /// Queues the message that `write` returns for a date in seconds since 1970.
 async fn mail(
     context: &Context,
-    record: &v1::TlsReportRecord,
+    record: &v1::OutgoingReportRecord,
     to: &[Mailbox],
     write: impl FnOnce(i64) -> std::io::Result<String>,
 ) -> anyhow::Result<Attempt> {

@@ -13,7 +13,7 @@ pub(crate) trait Store: Send + Sync {
     fn take(
         &self,
         request: v1::TakeTlsReportRequest,
-    ) -> impl Future<Output = anyhow::Result<Option<v1::TlsReportRecord>>> + Send;
+    ) -> impl Future<Output = anyhow::Result<Option<v1::OutgoingReportRecord>>> + Send;
     fn finish(&self, request: v1::FinishTlsReportRequest) -> impl Future<Output = anyhow::Result<()>> + Send;
     /// Stores a report that another organization sent us.
     fn add(&self, request: v1::AddTlsReportRequest) -> impl Future<Output = anyhow::Result<()>> + Send;
@@ -48,7 +48,7 @@ impl Store for Cluster {
         self.ask(call).await.map(drop)
     }
 
-    async fn take(&self, request: v1::TakeTlsReportRequest) -> anyhow::Result<Option<v1::TlsReportRecord>> {
+    async fn take(&self, request: v1::TakeTlsReportRequest) -> anyhow::Result<Option<v1::OutgoingReportRecord>> {
         let call = |mut c: TransportClient<NodeChannel>| {
             let request = request.clone();
             async move { c.take_tls_report(request).await }

@@ -83,7 +83,7 @@ impl Transport for TransportRpc {
     ) -> Result<Response<v1::CountTlsSessionsReply>, Status> {
         let caller = request.extensions().get::<WorkloadId>();
         let relay = caller.map(|c| c.name.clone()).unwrap_or_default();
-        let op = Op::CountTlsSessions(v1::CountTlsSessionsOp {
+        let op = Op::AddReportData(v1::AddReportDataOp {
             relay,
             sessions: Some(request.into_inner()),
             ..Default::default()
@@ -105,10 +105,9 @@ impl Transport for TransportRpc {
         if !due.map_err(|e| Status::internal(format!("state unreadable: {e}")))? {
             return Ok(Response::new(v1::TakeTlsReportReply::default()));
         }
-        let op =
-            Op::TakeTlsReport(v1::TakeTlsReportOp { message_id: request.into_inner().message_id, kind: kind.into() });
+        let op = Op::TakeReport(v1::TakeReportOp { message_id: request.into_inner().message_id, kind: kind.into() });
         match self.decide(op).await? {
-            Answer::TlsReport(reply) => Ok(Response::new(reply)),
+            Answer::TakenReport(reply) => Ok(Response::new(reply)),
             _ => Err(Status::internal("unexpected answer of the state machine")),
         }
     }
@@ -118,7 +117,7 @@ impl Transport for TransportRpc {
         request: Request<v1::FinishTlsReportRequest>,
     ) -> Result<Response<v1::FinishTlsReportReply>, Status> {
         let v1::FinishTlsReportRequest { day, domain, kind } = request.into_inner();
-        let op = Op::FinishTlsReport(v1::FinishTlsReportOp { day, domain, kind });
+        let op = Op::FinishReport(v1::FinishReportOp { day, domain, kind });
         self.decide(op).await?;
         Ok(Response::new(v1::FinishTlsReportReply {}))
     }
@@ -131,7 +130,7 @@ impl Transport for TransportRpc {
         if report.is_none() && dmarc.is_none() {
             return Err(Status::invalid_argument("report: missing"));
         }
-        let op = Op::CountTlsSessions(v1::CountTlsSessionsOp {
+        let op = Op::AddReportData(v1::AddReportDataOp {
             received: report,
             received_dmarc: dmarc.map(Box::new),
             ..Default::default()

@@ -69,10 +69,7 @@ fn is_over(day: u32, now: u64) -> bool {
 
 /// Adds a relay's counts, or stores a received report. Counts that are late, repeated or beyond a
 /// limit are dropped.
-pub(crate) fn count<T: WriteTables>(
-    s: &mut ApplyContext<'_, T>,
-    o: v1::CountTlsSessionsOp,
-) -> Result<Answer, TableError> {
+pub(crate) fn count<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::AddReportDataOp) -> Result<Answer, TableError> {
     if let Some(report) = o.received {
         return tls::keep(s, report);
     }
@@ -86,11 +83,11 @@ pub(crate) fn count<T: WriteTables>(
     }
     let kind = if request.dmarc.is_empty() { ReportKind::Tls } else { ReportKind::Dmarc };
     let counter = counter_key(day, &o.relay);
-    let last: v1::TlsCounterRecord = get(s.tables, table(kind), &counter)?.unwrap_or_default();
+    let last: v1::ReportCounterRecord = get(s.tables, table(kind), &counter)?.unwrap_or_default();
     if last.session == request.session && request.sequence <= last.sequence {
         return Ok(counted(0));
     }
-    let record = v1::TlsCounterRecord { session: request.session, sequence: request.sequence };
+    let record = v1::ReportCounterRecord { session: request.session, sequence: request.sequence };
     put(s.tables, table(kind), &counter, &record);
     let effective = match kind {
         ReportKind::Tls => tls::count(s.tables, day, request.domains)?,
@@ -102,7 +99,7 @@ pub(crate) fn count<T: WriteTables>(
 /// The next piece of work for days that have ended.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum DueWork {
-    Report(Box<v1::TlsReportRecord>),
+    Report(Box<v1::OutgoingReportRecord>),
     /// Keys to delete, because only counters, indexes and reports that used up their attempts
     /// are left.
     Rest(Vec<Vec<u8>>),
@@ -128,7 +125,7 @@ pub(crate) fn find(t: &impl ReadTables, kind: ReportKind, now: u64) -> Result<Du
                 rest.push(key.to_vec());
                 continue;
             }
-            let record: v1::TlsReportRecord = decode(table(kind), value)?;
+            let record: v1::OutgoingReportRecord = decode(table(kind), value)?;
             if record.taken_until_ms > now {
                 waiting = true;
             } else if record.taken >= MAX_ATTEMPTS {
@@ -142,7 +139,7 @@ pub(crate) fn find(t: &impl ReadTables, kind: ReportKind, now: u64) -> Result<Du
 }
 
 /// Hands the next due report to a relay for sending, or cleans up if none is left.
-pub(crate) fn take<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::TakeTlsReportOp) -> Result<Answer, TableError> {
+pub(crate) fn take<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::TakeReportOp) -> Result<Answer, TableError> {
     let kind = o.kind();
     let mut record = match find(s.tables, kind, s.now)? {
         DueWork::Report(record) => record,
@@ -150,9 +147,9 @@ pub(crate) fn take<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::TakeTlsRe
             for key in keys {
                 s.tables.delete(table(kind), &key);
             }
-            return Ok(Answer::TlsReport(v1::TakeTlsReportReply::default()));
+            return Ok(Answer::TakenReport(v1::TakeTlsReportReply::default()));
         }
-        DueWork::Nothing => return Ok(Answer::TlsReport(v1::TakeTlsReportReply::default())),
+        DueWork::Nothing => return Ok(Answer::TakenReport(v1::TakeTlsReportReply::default())),
     };
     let made = MessageId::from_slice(&record.message_id).map_or(0, MessageId::time_ms);
     if made.saturating_add(ID_REUSE_MS) < s.now {
@@ -162,13 +159,13 @@ pub(crate) fn take<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::TakeTlsRe
     record.taken += 1;
     let key = key(record.day, record.domain());
     put(s.tables, table(kind), &key, &record);
-    Ok(Answer::TlsReport(v1::TakeTlsReportReply { report: Some(record) }))
+    Ok(Answer::TakenReport(v1::TakeTlsReportReply { report: Some(record) }))
 }
 
 /// Deletes a report that a relay has finished with.
 pub(crate) fn finish<T: WriteTables>(
     s: &mut ApplyContext<'_, T>,
-    o: &v1::FinishTlsReportOp,
+    o: &v1::FinishReportOp,
 ) -> Result<Answer, TableError> {
     let table = table(o.kind());
     let key = key(o.day, &o.domain);

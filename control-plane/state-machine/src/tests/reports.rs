@@ -26,26 +26,21 @@ fn sessions(domain: &str, mx_host: &str) -> v1::TlsSessions {
 fn count(log: &mut Log, sequence: u64, domains: Vec<v1::TlsSessions>) -> Answer {
     let day = u32::try_from(log.now / DAY).unwrap();
     let request = v1::CountTlsSessionsRequest { session: 7, sequence, day, domains, dmarc: Vec::new() };
-    let op = Op::CountTlsSessions(v1::CountTlsSessionsOp {
-        relay: "r1".into(),
-        sessions: Some(request),
-        ..Default::default()
-    });
+    let op =
+        Op::AddReportData(v1::AddReportDataOp { relay: "r1".into(), sessions: Some(request), ..Default::default() });
     log.commit_in(GroupId::META, op, 0)
 }
 
-fn take(log: &mut Log, id: u8) -> Option<v1::TlsReportRecord> {
+fn take(log: &mut Log, id: u8) -> Option<v1::OutgoingReportRecord> {
     take_of(log, v1::ReportKind::Tls, id)
 }
 
-fn take_of(log: &mut Log, kind: v1::ReportKind, id: u8) -> Option<v1::TlsReportRecord> {
+fn take_of(log: &mut Log, kind: v1::ReportKind, id: u8) -> Option<v1::OutgoingReportRecord> {
     let made = MessageId::new(ShardId::new(1).unwrap(), log.now, [id; 9]);
-    let op = Op::TakeTlsReport(v1::TakeTlsReportOp {
-        message_id: Bytes::copy_from_slice(made.as_bytes()),
-        kind: kind.into(),
-    });
+    let op =
+        Op::TakeReport(v1::TakeReportOp { message_id: Bytes::copy_from_slice(made.as_bytes()), kind: kind.into() });
     match log.commit_in(GroupId::META, op, 0) {
-        Answer::TlsReport(reply) => reply.report.map(|record| *record),
+        Answer::TakenReport(reply) => reply.report.map(|record| *record),
         other => panic!("{other:?}"),
     }
 }
@@ -78,11 +73,8 @@ fn a_report_that_another_relay_takes_over_keeps_its_message_id() {
     // After an hour the shard no longer deduplicates the id, so the report gets a new one.
     log.now += HOUR;
     assert_ne!(take(&mut log, 3).unwrap().message_id, first.message_id);
-    let done = Op::FinishTlsReport(v1::FinishTlsReportOp {
-        day: 100,
-        domain: "a.example".into(),
-        kind: v1::ReportKind::Tls.into(),
-    });
+    let done =
+        Op::FinishReport(v1::FinishReportOp { day: 100, domain: "a.example".into(), kind: v1::ReportKind::Tls.into() });
     log.commit_in(GroupId::META, done, 0);
     assert_eq!(take(&mut log, 4), None);
     assert_eq!(log.tables.scan(Table::TlsReport, b"", b"", 9).unwrap(), []);
@@ -112,7 +104,7 @@ fn reports_of_others_are_kept_for_thirty_days() {
             sessions: Some(sessions("a.example", "m1")),
             ..Default::default()
         };
-        let op = Op::CountTlsSessions(v1::CountTlsSessionsOp { received: Some(received), ..Default::default() });
+        let op = Op::AddReportData(v1::AddReportDataOp { received: Some(received), ..Default::default() });
         matches!(log.commit_in(GroupId::META, op, 0), Answer::Counted(_))
     };
     assert!(!add(&mut log, 69, "b"));

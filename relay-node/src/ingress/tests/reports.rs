@@ -28,7 +28,7 @@ struct Memory(Arc<Mutex<Recorded>>);
 #[derive(Default)]
 struct Recorded {
     counted: Vec<v1::CountTlsSessionsRequest>,
-    due: Option<v1::TlsReportRecord>,
+    due: Option<v1::OutgoingReportRecord>,
     finished: Vec<v1::FinishTlsReportRequest>,
     received: Vec<v1::AddTlsReportRequest>,
     /// Whether counts arrive, but their confirmation does not.
@@ -42,9 +42,9 @@ impl Store for Memory {
         anyhow::ensure!(!recorded.is_silent, "no answer");
         Ok(())
     }
-    async fn take(&self, request: v1::TakeTlsReportRequest) -> anyhow::Result<Option<v1::TlsReportRecord>> {
+    async fn take(&self, request: v1::TakeTlsReportRequest) -> anyhow::Result<Option<v1::OutgoingReportRecord>> {
         let due = self.0.lock().unwrap().due.take();
-        Ok(due.map(|record| v1::TlsReportRecord { message_id: request.message_id, ..record }))
+        Ok(due.map(|record| v1::OutgoingReportRecord { message_id: request.message_id, ..record }))
     }
     async fn finish(&self, request: v1::FinishTlsReportRequest) -> anyhow::Result<()> {
         self.0.lock().unwrap().finished.push(request);
@@ -125,7 +125,7 @@ async fn sessions_with_domains_that_want_reports_are_counted() {
 async fn a_report_that_is_due_is_put_into_the_queue_and_finished() {
     let relay = Relay::start(Kind::Durable).await;
     let memory = Memory::default();
-    memory.0.lock().unwrap().due = Some(v1::TlsReportRecord {
+    memory.0.lock().unwrap().due = Some(v1::OutgoingReportRecord {
         day: 20_000,
         sessions: Some(v1::TlsSessions {
             domain: "a.example".into(),
@@ -155,7 +155,7 @@ async fn a_report_goes_to_a_web_server_and_if_that_takes_none_to_the_mailbox() {
         let server = web_server("reports.example", status).await;
         let url = format!("https://reports.example:{}/tls", server.address.port());
         let memory = Memory::default();
-        memory.0.lock().unwrap().due = Some(v1::TlsReportRecord {
+        memory.0.lock().unwrap().due = Some(v1::OutgoingReportRecord {
             day: 20_000,
             taken,
             sessions: Some(v1::TlsSessions {

@@ -39,10 +39,10 @@ pub(super) fn count(t: &mut impl WriteTables, day: u32, domains: Vec<v1::DmarcCo
             t.delete(TABLE, &key(day, &domain));
         }
         let key = key(day, &counts.domain);
-        let known: Option<v1::TlsReportRecord> = get(t, TABLE, &key)?;
+        let known: Option<v1::OutgoingReportRecord> = get(t, TABLE, &key)?;
         counts.rows.extend(known.and_then(|r| r.dmarc).into_iter().flat_map(|c| c.rows));
         counts.rows = compact(counts.rows, MAX_COUNTED_BYTES);
-        let record = v1::TlsReportRecord { day, dmarc: Some(counts), ..Default::default() };
+        let record = v1::OutgoingReportRecord { day, dmarc: Some(counts), ..Default::default() };
         put(t, TABLE, &key, &record);
         effective += 1;
     }

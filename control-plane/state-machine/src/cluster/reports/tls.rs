@@ -25,7 +25,7 @@ pub(super) fn count(t: &mut impl WriteTables, day: u32, domains: Vec<v1::TlsSess
     let mut effective = 0;
     for sessions in domains.into_iter().filter(|s| is_domain(&s.domain)) {
         let key = key(day, &sessions.domain);
-        let mut record: v1::TlsReportRecord = match get(t, Table::TlsReport, &key)? {
+        let mut record: v1::OutgoingReportRecord = match get(t, Table::TlsReport, &key)? {
             Some(record) => record,
             None => {
                 let left = match room {
@@ -36,7 +36,7 @@ pub(super) fn count(t: &mut impl WriteTables, day: u32, domains: Vec<v1::TlsSess
                 if left == 0 {
                     continue;
                 }
-                v1::TlsReportRecord { day, ..Default::default() }
+                v1::OutgoingReportRecord { day, ..Default::default() }
             }
         };
         add(record.sessions.get_or_insert_default(), sessions);

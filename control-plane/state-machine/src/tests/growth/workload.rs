@@ -259,20 +259,20 @@ impl Workload {
     /// MTA-STS policy, from an address that is being warmed up.
     fn report_tls(&mut self) {
         for kind in [v1::ReportKind::Tls, v1::ReportKind::Dmarc].map(i32::from) {
-            let take = Op::TakeTlsReport(v1::TakeTlsReportOp { kind, ..Default::default() });
-            while let Answer::TlsReport(v1::TakeTlsReportReply { report: Some(report) }) =
+            let take = Op::TakeReport(v1::TakeReportOp { kind, ..Default::default() });
+            while let Answer::TakenReport(v1::TakeTlsReportReply { report: Some(report) }) =
                 self.groups.commit(0, take.clone())
             {
                 let day = report.day;
                 let domain = report.domain().to_owned();
-                let finish = v1::FinishTlsReportOp { day, domain, kind };
-                self.groups.commit(0, Op::FinishTlsReport(finish));
+                let finish = v1::FinishReportOp { day, domain, kind };
+                self.groups.commit(0, Op::FinishReport(finish));
             }
         }
         let day = self.today();
         let domain = self.new_name();
         let sessions = |domain: &str| v1::TlsSessions { domain: domain.into(), ..Default::default() };
-        let counted = v1::CountTlsSessionsOp {
+        let counted = v1::AddReportDataOp {
             relay: "relay-1".into(),
             sessions: Some(v1::CountTlsSessionsRequest {
                 session: 1,
@@ -285,13 +285,13 @@ impl Workload {
         };
         let mut dmarc = counted.clone();
         dmarc.sessions.as_mut().unwrap().dmarc = vec![v1::DmarcCounts { domain: domain.clone(), ..Default::default() }];
-        self.groups.commit(0, Op::CountTlsSessions(dmarc));
+        self.groups.commit(0, Op::AddReportData(dmarc));
         let mut unread =
             v1::ReceivedDmarcDay { domain: "served.example".into(), reporter: domain.clone(), ..Default::default() };
         unread.add_unread(v1::unread_reports::Cause::Invalid, 1);
-        let unread = v1::CountTlsSessionsOp { received_dmarc: Some(unread.into()), ..Default::default() };
-        self.groups.commit(0, Op::CountTlsSessions(unread));
-        let received = v1::CountTlsSessionsOp {
+        let unread = v1::AddReportDataOp { received_dmarc: Some(unread.into()), ..Default::default() };
+        self.groups.commit(0, Op::AddReportData(unread));
+        let received = v1::AddReportDataOp {
             received: Some(v1::ReceivedTlsReport {
                 day,
                 organization: domain.clone(),
@@ -310,12 +310,9 @@ impl Workload {
             }),
         };
         let warm_up = v1::CountWarmUpRequest { address: "192.0.2.1".into(), destination: domain, day, most: 10 };
-        for op in [
-            Op::CountTlsSessions(counted),
-            Op::CountTlsSessions(received),
-            Op::StsPolicy(policy),
-            Op::CountWarmUp(warm_up),
-        ] {
+        for op in
+            [Op::AddReportData(counted), Op::AddReportData(received), Op::StsPolicy(policy), Op::CountWarmUp(warm_up)]
+        {
             self.groups.commit(0, op);
         }
     }

@@ -25,7 +25,7 @@ fn count(log: &mut Log, sequence: u64, sources: u32, domains: impl Iterator<Item
         rows: rows(sources),
         ..Default::default()
     };
-    let op = Op::CountTlsSessions(v1::CountTlsSessionsOp {
+    let op = Op::AddReportData(v1::AddReportDataOp {
         relay: "r1".into(),
         sessions: Some(v1::CountTlsSessionsRequest {
             session: 7,
@@ -45,8 +45,8 @@ fn send_all(log: &mut Log) -> std::collections::BTreeMap<String, u64> {
     assert_eq!(take(log, 1), None, "there is no TLS report");
     let sent = std::iter::from_fn(|| {
         let counts = take_of(log, ReportKind::Dmarc, 1)?.dmarc.unwrap();
-        let done = v1::FinishTlsReportOp { day: 100, domain: counts.domain.clone(), kind: ReportKind::Dmarc.into() };
-        log.commit_in(GroupId::META, Op::FinishTlsReport(done), 0);
+        let done = v1::FinishReportOp { day: 100, domain: counts.domain.clone(), kind: ReportKind::Dmarc.into() };
+        log.commit_in(GroupId::META, Op::FinishReport(done), 0);
         Some((counts.domain, messages(&counts.rows)))
     });
     let sent = sent.collect();
@@ -96,8 +96,8 @@ fn receive(log: &mut Log, domain: &str, reporter: &str, id: &str, day: u64, sour
         reports: vec![report],
         ..Default::default()
     };
-    let op = v1::CountTlsSessionsOp { received_dmarc: Some(received.into()), ..Default::default() };
-    log.commit_in(GroupId::META, Op::CountTlsSessions(op), 0);
+    let op = v1::AddReportDataOp { received_dmarc: Some(received.into()), ..Default::default() };
+    log.commit_in(GroupId::META, Op::AddReportData(op), 0);
 }
 
 /// Returns all pages for a caller that sees `visible`.
