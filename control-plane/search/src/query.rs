@@ -11,12 +11,11 @@ use sealane_records::{
     FieldError,
     v1::{self, MailState},
 };
-use sealane_types::{AccessScope, MAX_SUBJECT_BYTES, Network, message_id_field, subject_text};
+use sealane_types::{AccessScope, DAY_MS, MAX_SUBJECT_BYTES, Network, message_id_field, subject_text};
 use std::{net::IpAddr, ops::Range};
 
 /// Maximum bytes of a condition.
 const MAX_TEXT_BYTES: usize = 1000;
-const DAY_MS: u64 = 86_400_000;
 
 /// The validated conditions of a search.
 #[derive(Debug)]

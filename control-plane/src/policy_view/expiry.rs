@@ -4,13 +4,13 @@ use crate::{metrics::Metrics, raft::Groups};
 use bytes::Bytes;
 use prost::Message;
 use sealane_runtime::{blocking, clock::Clock};
-use sealane_types::GroupId;
+use sealane_types::{DAY_SECONDS, GroupId};
 use sealane_wire::v1;
 use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+const REMINDER_INTERVAL: Duration = Duration::from_secs(DAY_SECONDS);
 
 /// Checks for expiring items after each policy change and once a day, until `stop`. Every node
 /// updates the metric; the leader of group 0 also logs each item once a day.
@@ -27,7 +27,7 @@ pub(crate) async fn run(
     loop {
         if Instant::now() >= next {
             logged.clear();
-            next = Instant::now() + DAY;
+            next = Instant::now() + REMINDER_INTERVAL;
         }
         let revision = revisions.borrow_and_update().clone();
         let now = clock.wall_ms() / 1000;

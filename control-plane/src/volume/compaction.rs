@@ -14,7 +14,7 @@ use sealane_state_machine::{
     DEDUPE_WINDOW_MS, evidence,
     letters::{certified, pickup},
 };
-use sealane_types::GroupId;
+use sealane_types::{DAY_MS, GroupId};
 use sealane_wire::v1::{self, command::Op, command_reply::Result as Answer};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::Instant;
@@ -39,7 +39,7 @@ const SWEEP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long a pick-up link is kept after its deadline, in milliseconds. Its page tells a late visitor
 /// what happened, and its message may still be queued.
-const PICKUP_MS: u64 = 14 * 24 * 3600 * 1000;
+const PICKUP_MS: u64 = 14 * DAY_MS;
 
 /// When a group's log last grew, and when it was last offered for a purge.
 struct Activity {

@@ -11,6 +11,7 @@ mod tests;
 
 use crate::Outcome;
 use sealane_records::v1;
+use sealane_types::DAY_MS;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// Maximum number of concurrent requests.
@@ -25,7 +26,7 @@ const MIN_DELAY_MS: u64 = 1_000;
 const MAX_RETRY_DELAY_MS: u64 = 15 * 60_000;
 const MAX_PROBE_DELAY_MS: u64 = 60_000;
 /// The age at which an event that cannot be delivered is given up.
-const LIFETIME_MS: u64 = 3 * 86_400_000;
+const LIFETIME_MS: u64 = 3 * DAY_MS;
 /// How long this leader must itself have seen failures before it gives an event up. Neither a wrong
 /// timestamp nor a cluster that was off for days then turns a brief failure into a loss.
 const MIN_FAILING_MS: u64 = 3_600_000;

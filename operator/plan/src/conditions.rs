@@ -19,10 +19,11 @@ use k8s_openapi::{
     jiff::Timestamp,
 };
 use sealane_crd::{condition, reason};
+use sealane_types::DAY_SECONDS;
 
 /// Remaining validity, in seconds, below which the SMTP server certificate is reported as expiring.
 /// The operator does not renew it, and a timely renewal happens well before this.
-const EXPIRY_WARNING_SECS: u64 = 14 * 86_400;
+const EXPIRY_WARNING_SECS: u64 = 14 * DAY_SECONDS;
 
 /// Returns the warning threshold for a certificate, in seconds: `EXPIRY_WARNING_SECS`, or a quarter
 /// of its validity if that is less.

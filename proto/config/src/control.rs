@@ -12,12 +12,13 @@ pub use zone::{InvalidZone, Zone};
 use crate::{
     ByteSize, Config, ConfigError, ConfigSpan, IdentityConfig, check, check_name_is_given, telemetry::TelemetryConfig,
 };
+use sealane_types::DAY_SECONDS;
 use serde::Deserialize;
 use std::{net::SocketAddr, ops::RangeInclusive, path::PathBuf, time::Duration};
 
 const DEFAULT_ERASE_WITHIN: Duration = Duration::from_secs(3600);
 /// The allowed values of `eraseWithin`, in seconds.
-const ERASE_WITHIN: RangeInclusive<u64> = 10..=365 * 24 * 3600;
+const ERASE_WITHIN: RangeInclusive<u64> = 10..=365 * DAY_SECONDS;
 
 /// The configuration of a control-plane node: the file that `control-plane --config` reads.
 #[derive(Debug, Clone, Deserialize)]
@@ -133,7 +134,7 @@ pub struct HistoryConfig {
 
 impl Default for HistoryConfig {
     fn default() -> Self {
-        Self { keep: ConfigSpan(Duration::from_secs(7 * 24 * 3600)), messages: 1_000_000, subjects: false }
+        Self { keep: ConfigSpan(Duration::from_secs(7 * DAY_SECONDS)), messages: 1_000_000, subjects: false }
     }
 }
 
@@ -153,7 +154,7 @@ pub struct ScrubConfig {
 
 impl Default for ScrubConfig {
     fn default() -> Self {
-        Self { every: ConfigSpan(Duration::from_secs(24 * 3600)), rate: ByteSize(8 << 20) }
+        Self { every: ConfigSpan(Duration::from_secs(DAY_SECONDS)), rate: ByteSize(8 << 20) }
     }
 }
 

@@ -1,6 +1,6 @@
 //! The one form in which rules compare addresses, and the lists of patterns that they compare with.
 use crate::{ServedDomains, domain::aliases};
-use sealane_types::{DomainName, Mailbox};
+use sealane_types::{DomainName, Mailbox, parent_patterns};
 use std::collections::HashSet;
 use unicode_normalization::UnicodeNormalization;
 
@@ -120,7 +120,7 @@ impl AddressPatterns {
         !self.is_empty()
             && (self.patterns.contains("*")
                 || has("", domain)
-                || domain.match_indices('.').any(|(at, _)| has("", &domain[at..]))
+                || parent_patterns(domain).any(|parent| has("", parent))
                 || address.local_parts.iter().any(|local| has(local, domain)))
     }
 

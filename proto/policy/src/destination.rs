@@ -10,11 +10,10 @@ pub use yaml::level_name;
 pub(crate) use yaml::{LEVELS, YamlDestination, YamlLimits};
 
 use sealane_records::v1::{self, tls_requirement::Level};
+use sealane_types::{DAY_MS, HOUR_MS};
 use std::iter::once;
 
-const MINUTE: u64 = 60_000;
-const HOUR: u64 = 60 * MINUTE;
-const DAY: u64 = 24 * HOUR;
+const MINUTE_MS: u64 = 60_000;
 
 /// When to try again and when to give up.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -31,9 +30,18 @@ pub struct RetrySchedule {
 impl Default for RetrySchedule {
     fn default() -> Self {
         Self {
-            delays_ms: vec![MINUTE, 5 * MINUTE, 15 * MINUTE, 30 * MINUTE, HOUR, HOUR, 2 * HOUR, 4 * HOUR],
-            lifetime_ms: 5 * DAY,
-            tls_lifetime_ms: DAY,
+            delays_ms: vec![
+                MINUTE_MS,
+                5 * MINUTE_MS,
+                15 * MINUTE_MS,
+                30 * MINUTE_MS,
+                HOUR_MS,
+                HOUR_MS,
+                2 * HOUR_MS,
+                4 * HOUR_MS,
+            ],
+            lifetime_ms: 5 * DAY_MS,
+            tls_lifetime_ms: DAY_MS,
         }
     }
 }
@@ -49,7 +57,7 @@ pub struct DelayNotice {
 
 impl Default for DelayNotice {
     fn default() -> Self {
-        Self { after_ms: 4 * HOUR, tls_after_ms: HOUR }
+        Self { after_ms: 4 * HOUR_MS, tls_after_ms: HOUR_MS }
     }
 }
 

@@ -9,7 +9,7 @@ use sealane_records::v1::{
     self,
     dkim_key::{Algorithm, State},
 };
-use sealane_types::DomainName;
+use sealane_types::{DomainName, with_parents};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -213,10 +213,8 @@ impl DkimKeys {
     /// nearest parent domain that signs for subdomains.
     pub fn of(&self, domain: &str) -> Option<&v1::DkimKeyDocument> {
         let domain = stored_domain(domain).ok()?.to_ascii_lowercase();
-        let above = domain
-            .match_indices('.')
-            .filter_map(|(n, _)| self.documents.get(domain.get(n + 1..)?))
-            .find(|d| d.subdomains);
+        let above =
+            with_parents(&domain).skip(1).filter_map(|parent| self.documents.get(parent)).find(|d| d.subdomains);
         self.documents.get(&domain).or(above)
     }
 }

@@ -21,7 +21,7 @@ use crate::{
     domain::served::{RecipientRefusal, ServedDomain},
 };
 use sealane_records::v1;
-use sealane_types::{DomainName, Mailbox};
+use sealane_types::{DomainName, Mailbox, parent_patterns};
 use std::{borrow::Cow, collections::BTreeMap, iter};
 
 /// Maximum number of addresses in a [path](ServedDomains::path). It ends a circle of `aliasOf`.
@@ -59,8 +59,7 @@ impl ServedDomains {
         if own.is_some() || !self.has_subdomains {
             return own;
         }
-        let mut dots = domain.match_indices('.');
-        dots.find_map(|(at, _)| self.by_name.get(domain.get(at..)?))
+        parent_patterns(domain).find_map(|parent| self.by_name.get(parent))
     }
 
     /// Returns the document for the domain of `mailbox`.

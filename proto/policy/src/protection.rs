@@ -20,12 +20,12 @@ use crate::{
     domain::srs::check_secret,
 };
 use sealane_records::v1::{AskedEncryption, Learning, ProtectionDocument};
-use sealane_types::DomainName;
+use sealane_types::{DAY_MS, DomainName, HOUR_MS};
 use std::ops::RangeInclusive;
 
 const CERTIFICATE: &str = "-----BEGIN CERTIFICATE-----";
 /// How long a link for pick-up may last, in milliseconds.
-const LINK_LIFETIMES_MS: RangeInclusive<u64> = 3_600_000..=30 * 86_400_000;
+const LINK_LIFETIMES_MS: RangeInclusive<u64> = HOUR_MS..=30 * DAY_MS;
 
 /// Validates a Protection document. An empty key means the stored one. Errors never quote a key.
 pub(crate) fn check(x: &ProtectionDocument) -> Result<(), FieldError> {

@@ -1,6 +1,7 @@
 //! The records of TLS and DMARC reports, as relays and the state machine both handle them.
 use crate::v1::{self, ReportKind, unread_reports::Cause};
 use prost::Message;
+use sealane_types::{day_of, is_within};
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
@@ -15,20 +16,9 @@ pub const MAX_RECEIVED_BYTES: usize = 32 << 10;
 /// The bytes that a row takes beyond its fields, for its tag and its length.
 const ROW_OVERHEAD: usize = 3;
 
-/// Returns the UTC day, counted from 1970, of a time in Unix milliseconds.
-pub fn day_of(ms: u64) -> u32 {
-    u32::try_from(ms / 86_400_000).unwrap_or(u32::MAX)
-}
-
 /// Whether reports about `day` are kept. Tomorrow is allowed for the reporter's time zone.
 pub fn is_kept(day: u32, today: u32) -> bool {
     (today.saturating_sub(RETENTION_DAYS)..=today.saturating_add(1)).contains(&day)
-}
-
-/// Whether the lower-case `name` is `domain` or lies below it. A leading dot of `domain` does not count.
-pub fn is_within(name: &str, domain: &str) -> bool {
-    let labels = name.strip_suffix(domain.trim_start_matches('.'));
-    labels.is_some_and(|labels| labels.is_empty() || labels.ends_with('.'))
 }
 
 /// Returns the number of messages in `rows`.
@@ -90,7 +80,7 @@ impl v1::DmarcRow {
 impl v1::ReceivedDmarcReport {
     /// Returns the domain in whose name the mail of `row` was sent, which may lie below that of the report.
     pub fn author<'a>(&'a self, row: &'a v1::DmarcRow) -> &'a str {
-        if is_within(&row.header_from, &self.domain) { &row.header_from } else { &self.domain }
+        if is_within(&row.header_from, self.domain.trim_start_matches('.')) { &row.header_from } else { &self.domain }
     }
 
     /// Returns the day under which the report is shown: that of the middle of its period.

@@ -1,12 +1,13 @@
 //! Arithmetic on the counts of mail in an interval.
 use crate::v1;
+use sealane_types::DAY_MS;
 
 impl v1::TrafficBucket {
     /// The length of a stored bucket's interval, in milliseconds. Intervals begin at multiples of
     /// it. It is part of the disk format.
     pub const INTERVAL_MS: u64 = 300_000;
     /// How far back the stored buckets reach, in milliseconds. It is part of the disk format.
-    pub const WINDOW_MS: u64 = 86_400_000;
+    pub const WINDOW_MS: u64 = DAY_MS;
 
     /// Returns a bucket without counts for the interval that begins at `start_ms`.
     pub fn empty(start_ms: u64) -> Self {

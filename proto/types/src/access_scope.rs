@@ -1,5 +1,5 @@
 //! The mail that a person may see and change.
-use crate::DomainName;
+use crate::{DomainName, parent_patterns};
 use std::{collections::BTreeSet, fmt, sync::Arc};
 
 /// Maximum bytes of a submitter's name, as in the policy.
@@ -93,8 +93,7 @@ impl AccessScope {
         };
         let domain = domain.strip_suffix('.').unwrap_or(domain);
         let domain = domain.to_ascii_lowercase();
-        let mut parents = domain.match_indices('.').map(|(at, _)| &domain[at..]);
-        limits.domains.contains(&domain) || parents.any(|parent| limits.domains.contains(parent))
+        limits.domains.contains(&domain) || parent_patterns(&domain).any(|parent| limits.domains.contains(parent))
     }
 
     /// Whether the scope includes the mail for `address`. A limited scope includes neither the null

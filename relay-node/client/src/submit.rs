@@ -16,7 +16,7 @@ use rand::Rng;
 pub(crate) use replies::InFlight;
 use replies::ReplyRouter;
 use sealane_runtime::clock::Clock;
-use sealane_types::{CHUNK_SIZE, MessageId, NodeId, ShardId, TraceContext};
+use sealane_types::{CHUNK_SIZE, DAY_SECONDS, MessageId, NodeId, ShardId, TraceContext};
 use sealane_wire::{BodyHasher, v1};
 use std::{
     collections::BTreeSet,
@@ -36,7 +36,7 @@ fn fresh_id(shard: ShardId, now_ms: u64) -> MessageId {
 }
 
 /// How long a node's clock reading is used. It is long because readings come only in hellos.
-const CLOCK_READING_MAX_AGE: Duration = Duration::from_secs(7 * 24 * 3600);
+const CLOCK_READING_MAX_AGE: Duration = Duration::from_secs(7 * DAY_SECONDS);
 
 /// A client that enqueues messages at the leader of their shard. Cheap to clone.
 #[derive(Debug, Clone)]

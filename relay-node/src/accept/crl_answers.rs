@@ -18,7 +18,7 @@ use sealane_runtime::{
     world,
 };
 use sealane_smtp::xtext;
-use sealane_types::{Mailbox, MessageId};
+use sealane_types::{DAY_SECONDS, Mailbox, MessageId};
 use sealane_wire::{Origin, v1};
 use std::{collections::HashMap, pin::pin, sync::Arc, time::Duration};
 use tokio::{
@@ -29,9 +29,9 @@ use tokio_util::sync::CancellationToken;
 
 /// The capacity of the request channel. It is small, because each request may hold 1 MiB.
 const CHANNEL_CAPACITY: usize = 4;
-/// The maximum number of answers that one relay sends to one sender within a [`DAY`].
+/// The maximum number of answers that one relay sends to one sender within a [`WINDOW`].
 const MAX_ANSWERS_PER_SENDER: u32 = 5;
-const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+const WINDOW: Duration = Duration::from_secs(DAY_SECONDS);
 /// The maximum number of senders tracked. When the table is full, new senders get no answer until
 /// entries expire after a day.
 const MAX_SENDERS: usize = 10_000;
@@ -100,13 +100,13 @@ impl Senders {
     fn may_have(&mut self, sender: &str, now: Instant) -> bool {
         let sender = sender.to_lowercase();
         if self.0.len() >= MAX_SENDERS {
-            self.0.retain(|_, (since, _)| now - *since < DAY);
+            self.0.retain(|_, (since, _)| now - *since < WINDOW);
         }
         if self.0.len() >= MAX_SENDERS && !self.0.contains_key(&sender) {
             return false;
         }
         let (since, answers) = self.0.entry(sender).or_insert((now, 0));
-        if now - *since >= DAY {
+        if now - *since >= WINDOW {
             *since = now;
             *answers = 0;
         }
@@ -192,11 +192,11 @@ mod tests {
         }
         assert!(!senders.may_have("A@b.example", start));
         assert!(senders.may_have("other@b.example", start));
-        assert!(senders.may_have("a@b.example", start + DAY));
+        assert!(senders.may_have("a@b.example", start + WINDOW));
         for n in 0..MAX_SENDERS {
-            senders.may_have(&format!("{n}@c.example"), start + DAY);
+            senders.may_have(&format!("{n}@c.example"), start + WINDOW);
         }
-        assert!(!senders.may_have("late@c.example", start + DAY));
-        assert!(senders.may_have("late@c.example", start + 3 * DAY));
+        assert!(!senders.may_have("late@c.example", start + WINDOW));
+        assert!(senders.may_have("late@c.example", start + 3 * WINDOW));
     }
 }

@@ -6,7 +6,7 @@ use moka::sync::Cache;
 use sealane_client::ThrottleClient;
 use sealane_policy::{GreylistKey, RateCounter};
 use sealane_runtime::accept::host;
-use sealane_types::MAX_LOGIN_WAIT_MS;
+use sealane_types::{DAY_SECONDS, MAX_LOGIN_WAIT_MS};
 use sealane_wire::v1::{self, login_step::Step, throttle_question::About};
 use sha2::{Digest, Sha256};
 use std::{net::IpAddr, time::Duration};
@@ -19,7 +19,7 @@ const LOGIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// The fixed delay of a login when the cluster does not answer.
 const FALLBACK_DELAY: Duration = Duration::from_secs(4);
 /// How long after a successful login the same user and address skip the throttle query.
-const TRUST_TTL: Duration = Duration::from_secs(24 * 3600);
+const TRUST_TTL: Duration = Duration::from_secs(DAY_SECONDS);
 /// The capacity of the cache of successful logins.
 const MAX_TRUSTED_LOGINS: u64 = 16_384;
 /// How long a failed login is remembered, which is as long as the cluster remembers it.

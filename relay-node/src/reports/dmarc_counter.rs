@@ -1,7 +1,8 @@
 //! In-memory counts of incoming mail for DMARC reports, since the last upload to the control plane.
 use prost::Message;
 use sealane_runtime::world;
-use sealane_wire::{reports::day_of, v1};
+use sealane_types::day_of;
+use sealane_wire::v1;
 use std::{
     collections::{BTreeMap, HashMap},
     mem,

@@ -5,11 +5,8 @@ use crate::{
     tls::CertificateFault,
 };
 use sealane_runtime::world;
-use sealane_types::{EnhancedStatus, matches_mx_patterns};
-use sealane_wire::{
-    reports::day_of,
-    v1::{self, tls_policy_sessions::PolicyType},
-};
+use sealane_types::{EnhancedStatus, day_of, matches_mx_patterns};
+use sealane_wire::v1::{self, tls_policy_sessions::PolicyType};
 use std::{
     collections::BTreeMap,
     net::IpAddr,

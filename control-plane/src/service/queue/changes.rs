@@ -9,7 +9,7 @@ use bytes::Bytes;
 use sealane_cluster_admin::access;
 use sealane_runtime::blocking;
 use sealane_state_machine::queries::{self, StoredMessage};
-use sealane_types::{DomainName, GroupId, MessageId};
+use sealane_types::{DAY_MS, DomainName, GroupId, MessageId};
 use sealane_wire::v1::{
     self, LetterStepKind, change_messages_request::Action, command::Op, command_reply::Result as Answer,
     recipient_record::State, steer_op::Action as Steer,
@@ -22,7 +22,7 @@ const MAX_CHANGED_MESSAGES: usize = 1000;
 /// Maximum stored length of a hold reason, in bytes.
 const MAX_REASON_BYTES: usize = 200;
 /// Maximum time from now for which an operator can keep mail queued, in milliseconds.
-const MAX_EXTENSION_MS: u64 = 90 * 86_400_000;
+const MAX_EXTENSION_MS: u64 = 90 * DAY_MS;
 
 impl AdminRpc {
     pub(crate) async fn change(

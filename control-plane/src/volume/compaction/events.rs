@@ -6,12 +6,13 @@ use crate::{
 };
 use sealane_runtime::blocking;
 use sealane_state_machine::history::events;
+use sealane_types::DAY_MS;
 use sealane_wire::v1::{self, command::Op};
 
 /// How much longer an event is kept for a consumer that has not passed it, in milliseconds. It
 /// exceeds the three days for which webhooks retry, and keeps a consumer that never advances from
 /// holding addresses for ever.
-const MAX_HELD_MS: u64 = 7 * 24 * 3600 * 1000;
+const MAX_HELD_MS: u64 = 7 * DAY_MS;
 
 /// Sweeps the shards that this node leads and that have any events.
 pub(super) async fn sweep_shards(groups: &Groups, config: &EventsConfig, history: &HistoryConfig) {

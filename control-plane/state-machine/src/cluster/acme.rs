@@ -17,8 +17,8 @@ use crate::{
     step::{ApplyContext, audit, refused},
     tables::{ReadTables, Table, TableError, WriteTables},
 };
-use schedule::HOUR_MS;
 use sealane_records::v1::{self, acme_op::Change, command_reply::Result as Answer};
+use sealane_types::HOUR_MS;
 
 /// The key of the `AcmeRecord` in [`Table::Cluster`].
 pub const KEY: &[u8] = b"acme";

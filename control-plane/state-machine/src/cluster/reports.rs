@@ -14,16 +14,11 @@ use crate::{
     step::{ApplyContext, refused},
     tables::{ReadTables, Table, TableError, WriteTables},
 };
-use sealane_records::{
-    reports::day_of,
-    v1::{self, ReportKind, command_reply::Result as Answer},
-};
-use sealane_types::MessageId;
+use sealane_records::v1::{self, ReportKind, command_reply::Result as Answer};
+use sealane_types::{DAY_MS, HOUR_MS, MessageId, day_of};
 
-const HOUR: u64 = 3_600_000;
-const DAY: u64 = 24 * HOUR;
 /// Grace period after the end of a day for counts still in transit, in milliseconds.
-const GRACE_MS: u64 = HOUR;
+const GRACE_MS: u64 = HOUR_MS;
 /// Time that a relay has to send a report before another may take it, in milliseconds.
 const SEND_TIMEOUT_MS: u64 = 600_000;
 /// How long a report's message id is reused for retries, in milliseconds. Shards deduplicate ids
@@ -64,7 +59,7 @@ fn counted(effective: usize) -> Answer {
 }
 
 fn is_over(day: u32, now: u64) -> bool {
-    (u64::from(day) + 1) * DAY + GRACE_MS <= now
+    (u64::from(day) + 1) * DAY_MS + GRACE_MS <= now
 }
 
 /// Adds a relay's counts, or stores a received report. Counts that are late, repeated or beyond a
@@ -78,7 +73,7 @@ pub(crate) fn count<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::AddRepor
     }
     let request = o.sessions.unwrap_or_default();
     let day = request.day;
-    if is_over(day, s.now) || u64::from(day) * DAY > s.now + DAY {
+    if is_over(day, s.now) || u64::from(day) * DAY_MS > s.now + DAY_MS {
         return Ok(refused("day", "its reports are sent, or it has not begun"));
     }
     let kind = if request.dmarc.is_empty() { ReportKind::Tls } else { ReportKind::Dmarc };

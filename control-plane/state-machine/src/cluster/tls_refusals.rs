@@ -8,8 +8,8 @@ use crate::{
 };
 use prost::Message;
 use sealane_records::v1::{self, command_reply::Result as Answer};
+use sealane_types::DAY_MS;
 
-const DAY: u64 = 86_400_000;
 /// Number of days that a client is kept after its last attempt.
 const RETENTION_DAYS: u64 = 30;
 /// Maximum number of clients. When it is exceeded, the table is trimmed to `TRIMMED_CLIENTS`.
@@ -60,7 +60,7 @@ fn joined(known: Option<v1::TlsRefusal>, client: v1::TlsRefusal, now: u64) -> v1
 }
 
 fn is_over(client: &v1::TlsRefusal, now: u64) -> bool {
-    client.last_ms.saturating_add(RETENTION_DAYS * DAY) < now
+    client.last_ms.saturating_add(RETENTION_DAYS * DAY_MS) < now
 }
 
 /// Removes the last sender of the client with this key, and returns whether it had one.

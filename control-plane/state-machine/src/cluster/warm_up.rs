@@ -7,8 +7,8 @@ use crate::{
     tables::{ReadTables, Table, TableError, WriteTables},
 };
 use sealane_records::v1::{self, command_reply::Result as Answer};
+use sealane_types::{DAY_MS, day_of};
 
-const DAY: u64 = 86_400_000;
 /// Maximum number of rows of past days that one command deletes.
 const ROWS_PER_SWEEP: usize = 16;
 /// Maximum length of an address or a domain, in bytes.
@@ -29,7 +29,7 @@ pub(crate) fn count<T: WriteTables>(
     s: &mut ApplyContext<'_, T>,
     o: &v1::CountWarmUpRequest,
 ) -> Result<Answer, TableError> {
-    let today = s.now / DAY;
+    let today = s.now / DAY_MS;
     if u64::from(o.day).abs_diff(today) > 1 {
         return Ok(refused("day", "is not today"));
     }
@@ -62,7 +62,7 @@ pub(crate) fn is_full(t: &impl ReadTables, o: &v1::CountWarmUpRequest) -> Result
 
 /// Returns the counts of all warming addresses for `domain` on the day of `now_ms`.
 pub(crate) fn of_domain(t: &impl ReadTables, domain: &str, now_ms: u64) -> Result<Vec<v1::WarmUpRecord>, TableError> {
-    let prefix = prefix(u32::try_from(now_ms / DAY).unwrap_or(u32::MAX), domain);
+    let prefix = prefix(day_of(now_ms), domain);
     let rows = t.scan(Table::WarmUp, &prefix, &prefix_end(&prefix), MAX_QUERY_ROWS)?;
     rows.into_iter().map(|(_, v)| decode(Table::WarmUp, v)).collect()
 }

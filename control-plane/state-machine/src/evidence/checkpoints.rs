@@ -24,12 +24,12 @@ use sealane_evidence::{
     merkle::Tree,
 };
 use sealane_records::v1::{self, command_reply::Result as Answer};
+use sealane_types::DAY_MS;
 
 const TABLE: Table = Table::Checkpoint;
 const HEAD: u8 = 0;
 const NODE_KEY: u8 = 1;
 const CURSOR: &[u8] = &[2];
-const DAY: u64 = 86_400_000;
 /// Maximum number of old checkpoints that one command examines.
 const MAX_THINNED: usize = 1000;
 /// Maximum number of co-signatures on a checkpoint. Verifiers of signed notes need not accept more
@@ -155,7 +155,7 @@ fn thin_out(t: &mut impl WriteTables, before: u64) -> Result<(), TableError> {
     }
     let [from, to] = [from, before].map(row_key);
     for (row_key, row) in t.scan(TABLE, &from, &to, MAX_THINNED)? {
-        let day = decode::<v1::CheckpointRecord>(TABLE, row)?.at_ms / DAY;
+        let day = decode::<v1::CheckpointRecord>(TABLE, row)?.at_ms / DAY_MS;
         if day == cursor.kept_day {
             t.delete(TABLE, &row_key);
         }

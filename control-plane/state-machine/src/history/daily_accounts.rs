@@ -34,18 +34,12 @@ use crate::{
 };
 use bytes::Bytes;
 use sealane_records::{gates, v1};
-use sealane_types::GroupId;
+use sealane_types::{GroupId, day_of};
 
 /// The length of a day, in milliseconds.
-const DAY_MS: u64 = 86_400_000;
 /// The number of closed days that a shard keeps. It is a count and not an age, so that a clock that
 /// jumps ahead deletes no more than one of them.
 pub(crate) const KEPT_DAYS: u32 = 400;
-
-/// Returns the UTC day of a time in Unix milliseconds, in days since 1970-01-01.
-fn day_of(at_ms: u64) -> u32 {
-    u32::try_from(at_ms / DAY_MS).unwrap_or(u32::MAX)
-}
 
 /// A shard's daily accounts while an entry is applied.
 #[derive(Debug)]

@@ -6,11 +6,11 @@ use crate::{
     tables::{ReadTables, Table, TableError, WriteTables},
 };
 use sealane_records::v1::{self, command_reply::Result as Answer, event::Kind};
-use sealane_types::MessageId;
+use sealane_types::{DAY_MS, MessageId};
 
 const TABLE: Table = Table::Reported;
 /// For how long after the time in a message's id a report about it counts, in milliseconds.
-const REPORT_WINDOW_MS: u64 = 30 * 24 * 3_600_000;
+const REPORT_WINDOW_MS: u64 = 30 * DAY_MS;
 /// The same for a refusal, which only its relay repeats, and only for seconds. The rest is for clocks
 /// that disagree.
 const REFUSAL_WINDOW_MS: u64 = 2 * 3_600_000;

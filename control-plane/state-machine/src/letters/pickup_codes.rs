@@ -9,6 +9,7 @@ use sealane_records::{
     PICKUP_CODE_VALIDITY_MS,
     v1::{PickupRecord, PickupVerdict, PickupVisit},
 };
+use sealane_types::HOUR_MS;
 
 /// The number of wrong entries that invalidate a code.
 const MAX_TRIES: u32 = 5;
@@ -17,7 +18,6 @@ const MAX_CODES_PER_HOUR: usize = 5;
 const MAX_CODES: u32 = 30;
 /// The maximum number of answers in the life of a link.
 const MAX_REPLIES: u32 = 20;
-const HOUR_MS: u64 = 3_600_000;
 
 /// Compares a presented secret with a stored one. Hashing both keeps the time from revealing how
 /// much of it is right. An empty secret never matches.

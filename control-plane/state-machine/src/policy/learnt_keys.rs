@@ -15,13 +15,13 @@ use crate::{
 use prost::Message;
 use sealane_evidence::sha256;
 use sealane_records::v1::{self, LearntKey, command_reply::Result as Answer, learnt_key::State, learnt_key_op::Change};
+use sealane_types::DAY_MS;
 use std::cmp::Reverse;
 
 const TABLE: Table = Table::LearntKey;
 pub const BUCKETS: u16 = 4096;
 const ROWS_PER_BUCKET: usize = 64;
 const MAX_ROW_BYTES: usize = 20 << 10;
-const DAY_MS: u64 = 86_400_000;
 /// How long after its last use an entry is safe from eviction.
 const IN_USE_MS: u64 = 400 * DAY_MS;
 /// How often a use is recorded.

@@ -10,11 +10,9 @@ use crate::{
     tables::{ReadTables, Table, TableError},
 };
 use sealane_records::v1::{self, TrafficBucket};
-use sealane_types::{MessageId, ShardId};
+use sealane_types::{DAY_MS, HOUR_MS, MessageId, ShardId};
 use std::{cmp::Reverse, collections::BTreeMap};
 
-const HOUR_MS: u64 = 3_600_000;
-const DAY_MS: u64 = TrafficBucket::WINDOW_MS;
 /// Maximum number of messages in the sample of one hour.
 const SAMPLE_MESSAGES: usize = 16;
 

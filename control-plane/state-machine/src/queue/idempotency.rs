@@ -29,11 +29,11 @@ use crate::{
 };
 use sealane_mutants::mutant;
 use sealane_records::v1::{self, command_reply::Result as Answer, dedupe_record::Fate};
-use sealane_types::MessageId;
+use sealane_types::{DAY_MS, MessageId};
 
 /// How long a key is kept after the creation of its message's id, in milliseconds. That is 24
 /// hours, and the time that the message may have taken to arrive.
-pub const RETENTION_MS: u64 = 24 * 3_600_000 + DEDUPE_WINDOW_MS;
+pub const RETENTION_MS: u64 = DAY_MS + DEDUPE_WINDOW_MS;
 
 const DIGEST_BYTES: usize = 16;
 const MAX_FINGERPRINT_BYTES: usize = 32;

@@ -19,12 +19,10 @@ use sealane_records::v1::{
     self, command_reply::Result as Answer, decision::Kind, dedupe_record::Fate, recipient_record::State,
     steer_op::Action,
 };
-use sealane_types::MessageId;
+use sealane_types::{HOUR_MS, MessageId};
 
 /// The text of the reply that a recipient gets when it is deleted from a message that stays queued.
 pub const DELETED_BY_ADMINISTRATOR: &str = "deleted by an administrator";
-
-const HOUR_MS: u64 = 3_600_000;
 
 fn is_open(r: &v1::RecipientRecord) -> bool {
     matches!(r.state(), State::Waiting | State::Leased | State::Held)

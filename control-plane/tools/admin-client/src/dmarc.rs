@@ -8,10 +8,8 @@ pub use summary::{Reporter, Summary, Tally, Unread};
 use crate::dns::stored;
 use sealane_cluster_admin::{CallError, Cluster};
 use sealane_reports::registered_domain;
-use sealane_wire::{
-    reports::is_within,
-    v1::{self, transport_client::TransportClient},
-};
+use sealane_types::is_within;
+use sealane_wire::v1::{self, transport_client::TransportClient};
 use std::{collections::BTreeSet, ops::RangeInclusive};
 
 /// The reports about a period, as the cluster stores them.
@@ -35,15 +33,16 @@ impl Received {
 /// Keeps only the mail in the name of `domain` and its subdomains.
 pub fn keep_domain(days: &mut Vec<v1::ReceivedDmarcDay>, domain: &str) {
     let domain = stored(domain);
+    let domain = domain.trim_start_matches('.');
     for day in &mut *days {
         day.reports.retain_mut(|report| {
-            let is_whole = is_within(&report.domain, &domain);
+            let is_whole = is_within(&report.domain, domain);
             let mut rows = std::mem::take(&mut report.rows);
-            rows.retain(|row| is_within(report.author(row), &domain));
+            rows.retain(|row| is_within(report.author(row), domain));
             report.rows = rows;
             is_whole || !report.rows.is_empty()
         });
-        day.unread.retain(|_| is_within(&day.domain, &domain));
+        day.unread.retain(|_| is_within(&day.domain, domain));
     }
     days.retain(|day| !day.reports.is_empty() || !day.unread.is_empty());
 }

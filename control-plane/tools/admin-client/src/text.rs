@@ -1,4 +1,5 @@
 //! Plain text for times, sizes, replies and the results of checks.
+use sealane_types::DAY_SECONDS;
 use sealane_wire::v1;
 
 /// Formats a duration in milliseconds in one unit, such as "90s" or "3h".
@@ -7,7 +8,7 @@ pub fn age(ms: u64) -> String {
         s @ 0..=119 => format!("{s}s"),
         s @ 120..=7199 => format!("{}m", s / 60),
         s @ 7200..=172_799 => format!("{}h", s / 3600),
-        s => format!("{}d", s / 86_400),
+        s => format!("{}d", s / DAY_SECONDS),
     }
 }
 

@@ -1,6 +1,7 @@
 //! What the state of a webhook means, and test events. [`Cluster::list_webhooks`] fetches the state.
 use crate::text::{age, date};
 use sealane_cluster_admin::{Answers, Cluster};
+use sealane_types::DAY_MS;
 use sealane_wire::v1::{self, webhooks_client::WebhooksClient};
 use std::{fmt, time::Duration};
 
@@ -9,7 +10,7 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(20);
 /// The age of the backlog at which a webhook counts as behind, in milliseconds.
 const MAX_LAG_MS: u64 = 5 * 60_000;
 /// How long lost events count as a problem, in milliseconds.
-const LOSS_MEMORY_MS: u64 = 7 * 86_400_000;
+const LOSS_MEMORY_MS: u64 = 7 * DAY_MS;
 
 /// Something about a webhook that needs attention.
 #[derive(Debug, Clone, PartialEq, Eq)]

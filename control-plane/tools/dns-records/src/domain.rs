@@ -9,7 +9,7 @@ use sealane_records::v1::{
     document::Kind,
     mta_sts::Mode,
 };
-use sealane_types::matches_mx_patterns;
+use sealane_types::{matches_mx_patterns, parent_patterns, with_parents};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The characters of a local part that are escaped in a `mailto` URI (RFC 6068 section 2).
@@ -43,9 +43,7 @@ impl<'a> Policy<'a> {
 
     /// Returns the domain's own document, or else that for the subdomains of its nearest parent.
     fn domain(&self, name: &str) -> Option<&'a v1::DomainDocument> {
-        let parents = name.match_indices('.').filter_map(|(at, _)| name.get(at..));
-        let mut names = std::iter::once(name).chain(parents);
-        names.find_map(|name| self.domains.get(name).copied())
+        std::iter::once(name).chain(parent_patterns(name)).find_map(|name| self.domains.get(name).copied())
     }
 
     /// Whether the domain's mail has somewhere to go. That of an alias domain goes to its target.
@@ -165,8 +163,7 @@ fn mta_sts(domain: &v1::DomainDocument, hosts: &[Host]) -> Vec<Record> {
 
 /// Reports go to the address of the domain, or else to that of the nearest parent, which needs no consent in DNS.
 fn dmarc(name: &str, policy: &Policy<'_>) -> Record {
-    let mut names = std::iter::successors(Some(name), |name| Some(name.split_once('.')?.1));
-    let address = names.find_map(|name| {
+    let address = with_parents(name).find_map(|name| {
         let local_part = &policy.domain(name)?.dmarc_reports;
         let encoded = utf8_percent_encode(local_part, ESCAPED);
         (!local_part.is_empty()).then(|| format!("{encoded}@{name}"))

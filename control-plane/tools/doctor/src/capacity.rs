@@ -5,9 +5,10 @@
 mod assessment;
 
 use super::{Finding, ok, warn};
-use assessment::{Assessment, Cut, DAY_MS, Outlook, Reach, Volume, assess};
+use assessment::{Assessment, Cut, Outlook, Reach, Volume, assess};
 use sealane_admin_client::text::{age, size};
 use sealane_cluster_admin::{Cluster, NODE_TIMEOUT};
+use sealane_types::DAY_MS;
 use sealane_wire::v1::{self, capacity_client::CapacityClient};
 
 /// The longest time for which the life of free space is given as a number, in milliseconds.

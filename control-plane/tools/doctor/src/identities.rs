@@ -1,12 +1,13 @@
 //! Warns of the identities of all nodes and relays before they expire.
 use super::{Finding, fail, relay_health::printable, warn};
 use sealane_admin_client::{status::ClusterView, text::date};
+use sealane_types::DAY_SECONDS;
 use sealane_wire::v1;
 use std::time::Duration;
 
 /// The remaining validity below which a renewal is overdue. A certificate of 90 days is normally renewed 30
 /// days before it expires.
-pub const RENEWAL_MARGIN: Duration = Duration::from_secs(21 * 24 * 3600);
+pub const RENEWAL_MARGIN: Duration = Duration::from_secs(21 * DAY_SECONDS);
 
 pub(super) fn check(
     view: &ClusterView,

@@ -2,10 +2,11 @@
 use super::{Finding, relay_health::printable, warn};
 use sealane_cluster_admin::{Cluster, NODE_TIMEOUT};
 use sealane_runtime::world::now_ms;
+use sealane_types::DAY_MS;
 use sealane_wire::{Origin, v1};
 
 /// How far back the check looks, in milliseconds.
-const PERIOD_MS: u64 = 24 * 3_600_000;
+const PERIOD_MS: u64 = DAY_MS;
 /// Maximum number of messages that are examined.
 const MAX_MESSAGES: u32 = 200;
 

@@ -2,7 +2,7 @@
 use crate::failure::{Exit, Failure};
 use sealane_runtime::server_trust::server_name;
 use sealane_smtp::client::{Login, Secret};
-use sealane_types::{DomainName, KeyPin, Mailbox};
+use sealane_types::{DAY_SECONDS, DomainName, KeyPin, Mailbox};
 use sealane_yaml::{ByteSize, ConfigSpan};
 use serde::Deserialize;
 use std::{
@@ -76,7 +76,10 @@ impl Config {
             "limits.messageSize: give at most 256MiB, and more than 0"
         } else if limits.messages_per_user == 0 || limits.size_per_user < limits.message_size {
             "limits: messagesPerUser and sizePerUser must have room for one message of messageSize"
-        } else if [limits.timeout, limits.retry_interval].iter().any(|span| !(1..=86_400).contains(&span.0.as_secs())) {
+        } else if [limits.timeout, limits.retry_interval]
+            .iter()
+            .any(|span| !(1..=DAY_SECONDS).contains(&span.0.as_secs()))
+        {
             "limits: timeout and retryInterval must be between 1s and 1d"
         } else {
             return Ok(config);

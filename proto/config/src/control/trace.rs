@@ -1,16 +1,17 @@
 //! Configuration of the evidence log of signed traces: retention, public listener, witnesses and
 //! time stamps.
 use crate::{ConfigError, ConfigSpan, PublicCertificate, ServiceUrl, blame, check};
+use sealane_types::DAY_SECONDS;
 use serde::Deserialize;
 use std::{net::SocketAddr, ops::RangeInclusive, path::PathBuf, time::Duration};
 
 /// Default retention of certified deliveries. It is longer than the message history, because the
 /// sender explicitly asked for this evidence.
-const CERTIFIED: Duration = Duration::from_secs(90 * 24 * 3600);
+const CERTIFIED: Duration = Duration::from_secs(90 * DAY_SECONDS);
 /// Default of `timestampInterval`. Public authorities limit the rate of requests, and others charge
 /// for each.
 const TIMESTAMP_INTERVAL: Duration = Duration::from_secs(60);
-const TIMESTAMP_INTERVALS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(24 * 3600);
+const TIMESTAMP_INTERVALS: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(DAY_SECONDS);
 
 /// Settings of the evidence log of signed traces.
 #[derive(Debug, Clone, Default, Deserialize)]

@@ -5,11 +5,12 @@ use crate::{
     openpgp, printable, saved,
 };
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer, pem::PemObject};
+use sealane_types::DAY_SECONDS;
 use std::collections::HashMap;
 use x509_parser::{prelude::FromDer, revocation_list::CertificateRevocationList, time::ASN1Time};
 
 /// Seconds before an expiry from which it is reported.
-const WARNING_PERIOD: i64 = 30 * 24 * 60 * 60;
+const WARNING_PERIOD: i64 = 30 * DAY_SECONDS.cast_signed();
 
 /// Formats seconds since 1970 as a date, such as `2026-12-23`.
 pub(crate) fn day(at: i64) -> String {

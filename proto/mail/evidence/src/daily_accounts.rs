@@ -6,11 +6,11 @@ use sealane_records::{
     AccountHolder,
     v1::{BookAccount, UnknownPeriod},
 };
+use sealane_types::{DAY_SECONDS, day_of};
 use std::{collections::BTreeMap, fmt, fmt::Write, str::FromStr};
 
 /// The first line, which no other text that the trace key signs begins with.
 const FIRST_LINE: &str = "sealane-statement/v1\n";
-const DAY_SECONDS: i64 = 86_400;
 
 /// A day in UTC, counted from 1970-01-01. Its text is such as "2026-03-31".
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -24,7 +24,7 @@ pub struct DayError(String);
 impl Day {
     /// Returns the day of a time in Unix milliseconds.
     pub fn of(at_ms: u64) -> Self {
-        Self(u32::try_from(at_ms / 1000 / DAY_SECONDS.unsigned_abs()).unwrap_or(u32::MAX))
+        Self(day_of(at_ms))
     }
 }
 
@@ -36,7 +36,7 @@ impl FromStr for Day {
             // The parser would drop a time and its offset, which can mean another day in UTC.
             let date: Date = Some(text.trim()).filter(|t| t.len() <= 10)?.parse().ok()?;
             let midnight = Offset::UTC.to_timestamp(date.at(0, 0, 0, 0)).ok()?;
-            u32::try_from(midnight.as_second() / DAY_SECONDS).ok()
+            u32::try_from(midnight.as_second() / DAY_SECONDS.cast_signed()).ok()
         };
         days().map(Self).ok_or_else(|| DayError(text.to_owned()))
     }
@@ -44,7 +44,7 @@ impl FromStr for Day {
 
 impl fmt::Display for Day {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let midnight = Timestamp::from_second(i64::from(self.0) * DAY_SECONDS);
+        let midnight = Timestamp::from_second(i64::from(self.0) * DAY_SECONDS.cast_signed());
         let midnight = Offset::UTC.to_datetime(midnight.unwrap_or(Timestamp::MAX));
         write!(f, "{}", midnight.date())
     }

@@ -19,10 +19,10 @@ pub(crate) use feedback::counts;
 pub use feedback::report_addresses;
 pub use record::Policy;
 
-use crate::domain::is_within;
 use hickory_resolver::proto::rr::RecordType;
 use record::{Alignment, Policies, Record, RequestedPolicy};
 use sealane_next_hop::{Missing, Resolver};
+use sealane_types::is_within;
 use tree_walk::{DnsFailure, PolicyRecord};
 
 /// Whether a TXT record is a DMARC record.

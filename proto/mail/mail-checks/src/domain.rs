@@ -20,8 +20,3 @@ pub(crate) fn normalize(name: &str) -> String {
     }
     name
 }
-
-/// Whether `name` is `ancestor` or a subdomain of it. Both must be normalized.
-pub(crate) fn is_within(name: &str, ancestor: &str) -> bool {
-    name.strip_suffix(ancestor).is_some_and(|labels| labels.is_empty() || labels.ends_with('.'))
-}

@@ -26,8 +26,7 @@ pub use error::{Limit, ReadError};
 pub use names::registered_domain;
 pub use uri::{addresses, web_addresses};
 
-/// One day in seconds.
-const DAY_SECONDS: i64 = 86_400;
+use sealane_types::DAY_SECONDS;
 
 /// A report on one day and one domain, whose `counts` depend on its kind.
 #[derive(Debug)]
@@ -45,8 +44,8 @@ pub struct Report<'a, Counts> {
 impl<Counts> Report<'_, Counts> {
     /// Returns the first and last second of the reported day, in seconds since 1970.
     fn range(&self) -> (i64, i64) {
-        let begin = i64::from(self.day) * DAY_SECONDS;
-        (begin, begin + DAY_SECONDS - 1)
+        let begin = i64::from(self.day) * DAY_SECONDS.cast_signed();
+        (begin, begin + DAY_SECONDS.cast_signed() - 1)
     }
 
     fn contact(&self) -> String {

@@ -12,7 +12,7 @@ use sealane_records::v1::{
     access_rule::{Decision, Listener},
     rate::Per,
 };
-use sealane_types::{DomainName, Network};
+use sealane_types::{DAY_MS, DomainName, Network};
 use std::collections::BTreeSet;
 
 /// Maximum number of rules in a document.
@@ -22,8 +22,6 @@ const MAX_ENTRIES: usize = 10_000;
 /// Maximum delay of `slow` in milliseconds. It stays well below a client's five-minute RCPT timeout
 /// (RFC 5321 section 4.5.3.2.3).
 const MAX_DELAY_MS: u64 = 60_000;
-/// One day in milliseconds: the maximum greylisting delay, and the maximum period of a rate.
-const DAY: u64 = 86_400_000;
 /// Maximum number of messages or recipients per period of a rate.
 const MAX_COUNTED: u32 = 1_000_000;
 /// Maximum bytes of a reply text, which must fit on one line with the document and rule names.
@@ -143,7 +141,7 @@ fn rule(x: &v1::AccessRule) -> Result<(), FieldError> {
     }
     match x.then() {
         Decision::Unspecified => err("then", "is missing: write accept, slow, tempfail, reject or greylist"),
-        Decision::Greylist if !(1_000..=DAY).contains(&x.delay_ms) => err("delay", "must be from 1s to 1d"),
+        Decision::Greylist if !(1_000..=DAY_MS).contains(&x.delay_ms) => err("delay", "must be from 1s to 1d"),
         Decision::Slow if !(1..=MAX_DELAY_MS).contains(&x.delay_ms) => err("delay", "must be above 0 and at most 1m"),
         Decision::Accept | Decision::Slow if !x.text.is_empty() => {
             err("text", "is for tempfail and reject: nobody hears it otherwise")
@@ -173,7 +171,7 @@ fn condition(x: &v1::AccessRule) -> Result<(), FieldError> {
 
 fn rate(x: &v1::AccessRule) -> Result<(), FieldError> {
     let Some(rate) = &x.rate else { return Ok(()) };
-    if !(1..=MAX_COUNTED).contains(&rate.most) || !(1_000..=DAY).contains(&rate.per_ms) {
+    if !(1..=MAX_COUNTED).contains(&rate.most) || !(1_000..=DAY_MS).contains(&rate.per_ms) {
         let why = format!("needs 1 to {MAX_COUNTED} messages in 1s to 1d");
         return err("rate", why);
     }

@@ -1,6 +1,7 @@
 //! The Destination documents of a policy. Each setting comes from the most specific one that has it.
 use super::{DelayNotice, RetrySchedule, providers::Providers};
 use sealane_records::v1;
+use sealane_types::parent_patterns;
 use std::collections::BTreeMap;
 
 /// The destinations of one policy revision.
@@ -37,9 +38,7 @@ impl Destinations {
 
     /// Returns the Destination documents that match a lower-case domain, most specific first.
     pub(crate) fn matching(&self, domain: &str) -> impl Iterator<Item = &v1::DestinationDocument> {
-        let dots = domain.match_indices('.');
-        let above = dots.filter_map(move |(n, _)| domain.get(n..));
-        let names = std::iter::once(domain).chain(above).chain(["*"]);
+        let names = std::iter::once(domain).chain(parent_patterns(domain)).chain(["*"]);
         names.filter_map(move |name| self.documents.get(name))
     }
 

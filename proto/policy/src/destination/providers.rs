@@ -8,7 +8,7 @@ use crate::{
     yaml::{ConversionError, names::stored_domain, words::Words, wrong},
 };
 use sealane_records::v1;
-use sealane_types::DomainName;
+use sealane_types::{DomainName, parent_patterns};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Converts the field `mx` to its stored form: lower case, A-labels and no trailing dot.
@@ -84,8 +84,7 @@ impl Providers {
     /// Returns the provider with the most specific pattern that matches `host`.
     fn of_host(&self, host: &str) -> Option<&str> {
         let host = host.trim_end_matches('.').to_ascii_lowercase();
-        let suffixes = host.match_indices('.').filter_map(|(n, _)| host.get(n..));
-        let mut patterns = std::iter::once(host.as_str()).chain(suffixes);
+        let mut patterns = std::iter::once(host.as_str()).chain(parent_patterns(&host));
         let found = patterns.find_map(|pattern| self.patterns.get(pattern));
         found.map(String::as_str)
     }

@@ -7,6 +7,7 @@ use sealane_records::v1::{
     self,
     directory_document::{Schema, UserSenders},
 };
+use sealane_types::DAY_MS;
 use std::collections::HashSet;
 
 const MAX_NAME_BYTES: usize = 63;
@@ -21,7 +22,7 @@ const MAX_TEXT_BYTES: usize = 2048;
 const MAX_FILTER_DEPTH: usize = 16;
 const MIN_TIMEOUT_MS: u64 = 100;
 const MAX_TIMEOUT_MS: u64 = 20_000;
-const MAX_CACHE_MS: u64 = 86_400_000;
+const MAX_CACHE_MS: u64 = DAY_MS;
 
 pub(crate) fn check(x: &v1::DirectoryDocument) -> Result<(), FieldError> {
     name("name", &x.name)?;

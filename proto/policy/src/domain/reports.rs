@@ -2,13 +2,7 @@
 use super::{ServedDomains, served::local_part};
 use crate::{PolicySnapshot, in_use};
 use sealane_records::v1::ReportKind;
-use sealane_types::Mailbox;
-use std::iter;
-
-/// Returns `domain` and the names above it.
-fn with_parents(domain: &str) -> impl Iterator<Item = &str> {
-    iter::successors(Some(domain), |name| Some(name.split_once('.')?.1))
-}
+use sealane_types::{Mailbox, with_parents};
 
 impl ServedDomains {
     /// Whether this mailbox is the `tlsReports` or the `dmarcReports` address of a served domain.

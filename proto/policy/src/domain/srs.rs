@@ -14,7 +14,7 @@ use crate::{
 };
 use address::Invalid;
 use sealane_records::v1::{self, document::Kind};
-use sealane_types::{DomainName, Mailbox, Reply, ReversePath};
+use sealane_types::{DomainName, Mailbox, Reply, ReversePath, is_within};
 use std::collections::HashMap;
 
 /// The length of a domain's secret, in bytes.
@@ -153,8 +153,7 @@ impl PolicySnapshot {
     /// pass DMARC. Relaxed alignment includes parents and subdomains (RFC 7489 section 3.1.2).
     pub fn allows_srs_for(&self, author: &Mailbox, domain: &DomainName) -> bool {
         let is_below = |name: &DomainName, parent: &DomainName| {
-            let labels = name.as_str().strip_suffix(parent.as_str());
-            labels.is_some_and(|labels| labels.ends_with('.'))
+            name.as_str() != parent.as_str() && is_within(name.as_str(), parent.as_str())
         };
         let is_related = |other: &DomainName| is_below(other, domain) || is_below(domain, other);
         self.is_outsider(author) && !author.domain().is_some_and(is_related)

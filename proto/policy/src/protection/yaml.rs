@@ -12,9 +12,8 @@ use crate::{
 };
 use schemars::JsonSchema;
 use sealane_records::v1::{Learning, OpenpgpKey, PickupAnswers, ProtectionDocument};
+use sealane_types::HOUR_MS;
 use serde::{Deserialize, Serialize};
-
-const HOUR_MS: u64 = 3_600_000;
 
 /// How the relays sign, encrypt and decrypt a domain's mail. See docs/content.md.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]

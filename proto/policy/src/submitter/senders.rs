@@ -7,7 +7,7 @@ use crate::{
     yaml::{ConversionError, words::Word},
 };
 use sealane_records::v1::{SubmitterDocument, submitter_document::AuthorCheck};
-use sealane_types::{DomainName, Mailbox, Reply, ReversePath};
+use sealane_types::{DomainName, Mailbox, Reply, ReversePath, parent_patterns};
 
 const NAMES: [(&str, AuthorCheck); 2] = [("any", AuthorCheck::Any), ("strict", AuthorCheck::Strict)];
 
@@ -55,8 +55,7 @@ pub(crate) fn covers_domain(sender: &str, domain: &str) -> bool {
         return sender == "*";
     };
     let named = named.trim_end_matches('.');
-    let mut parents = domain.match_indices('.').filter_map(|(n, _)| domain.get(n..));
-    named.eq_ignore_ascii_case(domain) || parents.any(|parent| named.eq_ignore_ascii_case(parent))
+    named.eq_ignore_ascii_case(domain) || parent_patterns(domain).any(|parent| named.eq_ignore_ascii_case(parent))
 }
 
 /// Returns the warnings about `forwards` and `defaultDomain`.

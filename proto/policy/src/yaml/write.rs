@@ -14,11 +14,12 @@ use crate::{
     webhook::YamlWebhook,
 };
 use sealane_records::v1::{self, document::Kind};
+use sealane_types::{DAY_MS, HOUR_MS};
 use serde::Serialize;
 
 /// Formats milliseconds in the largest unit that divides them, such as "5m".
 pub(crate) fn ms(n: u64) -> String {
-    for (unit, size) in [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000)] {
+    for (unit, size) in [("d", DAY_MS), ("h", HOUR_MS), ("m", 60_000), ("s", 1000)] {
         if n.is_multiple_of(size) {
             return format!("{}{unit}", n / size);
         }

@@ -11,10 +11,11 @@
 //! entry, expires nothing, and leaves nothing to repair if it turns out to be wrong.
 use super::{Gaps, Now, TOLERANCE_MS};
 use sealane_records::v1::{ClockJump, ClockState};
+use sealane_types::DAY_MS;
 use sealane_types::clock::{MAX_STEP_MS, agree};
 
 /// The longest downtime that is believed at once, in milliseconds.
-const MAX_DOWNTIME_MS: u64 = 24 * 3_600_000;
+const MAX_DOWNTIME_MS: u64 = DAY_MS;
 
 #[derive(Debug, Clone, Copy)]
 struct Doubt {

@@ -8,7 +8,7 @@ use crate::{
     queue::callout::{CalloutClient, CalloutResult},
 };
 use moka::sync::Cache;
-use sealane_types::{EnhancedStatus, Mailbox, Reply, sanitize};
+use sealane_types::{DAY_SECONDS, EnhancedStatus, Mailbox, Reply, sanitize};
 use std::{
     collections::HashMap,
     sync::{Mutex, MutexGuard, PoisonError},
@@ -19,7 +19,7 @@ use tokio::time::Instant;
 /// How long a positive callout result is cached before the mailbox is verified again.
 const POSITIVE_TTL: Duration = Duration::from_secs(3600);
 /// How long a positive result stays usable while the next hop gives no definite answer.
-const MAX_STALE_AGE: Duration = Duration::from_secs(7 * 24 * 3600);
+const MAX_STALE_AGE: Duration = Duration::from_secs(7 * DAY_SECONDS);
 /// How long a negative result is cached. It is short, because the mailbox may be created soon.
 const NEGATIVE_TTL: Duration = Duration::from_secs(300);
 /// How long callouts for a domain are suspended after one timed out. Each callout that waits keeps

@@ -14,10 +14,10 @@ use crate::{
 use moka::sync::Cache;
 use sealane_policy::{Destination, PolicySnapshot, day_limit, source_of, warm_up_receiver};
 use sealane_runtime::world;
+use sealane_types::day_of;
 use sealane_wire::v1;
 use std::{iter::once, sync::Arc};
 
-const DAY_MS: u64 = 86_400_000;
 /// The milliseconds after which the control plane may lease such mail to this relay again, in case
 /// the policy has changed.
 const RETRY_AFTER_MS: u64 = 600_000;
@@ -90,7 +90,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     /// The domain's own count matters on a day on which its receiver changes, or on which relays
     /// run that count only by domain: what it has already got must not be granted again.
     async fn may_warm(&self, egress: &v1::Egress, warm_up: &v1::WarmUp, domain: &str, receiver: Option<&str>) -> bool {
-        let day = u32::try_from(world::now_ms() / DAY_MS).unwrap_or(u32::MAX);
+        let day = day_of(world::now_ms());
         let most = match day_limit(warm_up, day) {
             None => return true,
             Some(0) => return false,

@@ -1,6 +1,6 @@
 //! Decides from the CA's errors which names to leave out, and whether the rest is worth ordering.
 use instant_acme::{Identifier, Problem};
-use sealane_types::sanitize;
+use sealane_types::{is_within, sanitize};
 use sealane_wire::v1;
 
 /// Maximum length of a stored error, in bytes.
@@ -44,10 +44,7 @@ fn limits(problem: &Problem, name: &str) -> bool {
         _ => None,
     });
     let domains = identifiers.chain(mentioned_names(describe(problem)));
-    domains
-        .filter(|domain| domain.contains('.'))
-        .filter_map(|domain| name.strip_suffix(domain))
-        .any(|labels| labels.is_empty() || labels.ends_with('.'))
+    domains.filter(|domain| domain.contains('.')).any(|domain| is_within(name, domain))
 }
 
 /// Returns those of `names` that a problem with a whole order blames. Subproblems are optional

@@ -1,6 +1,6 @@
 //! Tests of the autoresponder for CRL requests.
 use super::*;
-use crate::accept::crl_answers::run as answer;
+use crate::{accept::crl_answers::run as answer, tests::fakes};
 use sealane_test_kit::pki::{self, Authority};
 use x509_parser::prelude::FromDer;
 

@@ -8,6 +8,7 @@ use crate::{
         sts::{HTTPS, WebClient},
         testing::{dns_server, ip, txt, web_server},
     },
+    tests::fakes,
 };
 use hickory_resolver::proto::rr::RecordType;
 use rustls::RootCertStore;

@@ -24,7 +24,7 @@ use sealane_evidence::{
 use sealane_next_hop::Resolver;
 use sealane_policy::{Addressed, PolicySnapshot};
 use sealane_runtime::{blocking, world};
-use sealane_types::{Mailbox, TraceContext};
+use sealane_types::{DAY_MS, DAY_SECONDS, Mailbox, TraceContext};
 use sealane_wire::v1::{self, CertifiedMail, certified_record::State};
 use sealane_wording::ComposedMail;
 use std::{slice, sync::Arc, time::Duration};
@@ -33,10 +33,10 @@ use tokio::sync::{Semaphore, watch};
 /// The time that a recipient has to answer an offer, in milliseconds. A short queue lifetime reduces it.
 const ANSWER_PERIOD_MS: u64 = 72 * 3_600_000;
 /// The longest time for which delays can keep an offer open, in milliseconds.
-const MAX_OPEN_MS: u64 = 30 * 86_400_000;
+const MAX_OPEN_MS: u64 = 30 * DAY_MS;
 /// The time after the answer deadline by which the decryption key must be in the log, in seconds.
 /// It allows for the log's witnesses to cosign.
-const RELEASE_PERIOD_SECONDS: u64 = 24 * 3600;
+const RELEASE_PERIOD_SECONDS: u64 = DAY_SECONDS;
 /// The pauses between polls for an answer after an offer is sent. A domain that accepts
 /// automatically does so within this time, so the message is delivered in the same attempt.
 const POLL_PAUSES: [Duration; 4] =

@@ -1,11 +1,11 @@
 //! When an order is due, and for which names. All times are in milliseconds.
 use sealane_records::v1;
+use sealane_types::HOUR_MS;
 use std::collections::BTreeSet;
 
 /// Maximum number of names in a certificate, which is the limit of Let's Encrypt.
 pub const MAX_NAMES: usize = 100;
 
-pub(super) const HOUR_MS: u64 = 3_600_000;
 /// The delay after a first failure. It doubles with each further one, which allows four attempts in
 /// the first hour. Let's Encrypt tolerates five failed validations of a name per hour.
 const FIRST_DELAY_MS: u64 = 5 * 60_000;

@@ -6,9 +6,10 @@ use crate::{
     tables::{ReadTables, Table, TableError, WriteTables},
 };
 use sealane_records::{
-    reports::{RETENTION_DAYS, day_of},
+    reports::RETENTION_DAYS,
     v1::{self, command_reply::Result as Answer},
 };
+use sealane_types::day_of;
 
 /// Maximum number of domains counted per day.
 const MAX_DOMAINS: usize = 10_000;

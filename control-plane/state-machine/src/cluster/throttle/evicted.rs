@@ -14,12 +14,13 @@ use super::{Change, RecordKind, ThrottleRecords, memory::MAX_RECORDS};
 use crate::tables::{ReadTables, TableError};
 use sealane_evidence::sha256;
 use sealane_records::v1::ThrottleRecord;
+use sealane_types::DAY_MS;
 
 const BUCKETS: u32 = 24_000;
 const GENERATIONS: u8 = 4;
 /// How long a filter takes new keys, in milliseconds. A greylist record expires within three days,
 /// so the filter that is replaced because of its age holds only expired keys.
-const GENERATION_MS: u64 = 86_400_000;
+const GENERATION_MS: u64 = DAY_MS;
 const FILTER_BYTES: usize = 512;
 /// Number of set bits at which a filter takes no more keys. It then has about 355 of them, and
 /// mistakes one in 2^[`BITS_PER_KEY`] other keys for one of these.

@@ -3,14 +3,14 @@
 use super::{RecordKind, ThrottleRecords, Verdict, evicted};
 use crate::tables::{ReadTables, TableError};
 use sealane_records::v1::{GreylistedMail, ThrottleRecord};
+use sealane_types::DAY_MS;
 
-const DAY: u64 = 86_400_000;
 /// How long a sender stays known after its last message, in milliseconds.
-const KNOWN_SENDER_MS: u64 = 35 * DAY;
+const KNOWN_SENDER_MS: u64 = 35 * DAY_MS;
 /// Minimum interval between two renewals of a known sender's record, in milliseconds.
-const RENEWAL_INTERVAL_MS: u64 = DAY;
+const RENEWAL_INTERVAL_MS: u64 = DAY_MS;
 /// How long after the greylisting delay a retry is still recognised, in milliseconds.
-const RETRY_WINDOW_MS: u64 = 2 * DAY;
+const RETRY_WINDOW_MS: u64 = 2 * DAY_MS;
 
 pub(super) fn judge<T: ReadTables>(
     memory: &ThrottleRecords<'_, T>,

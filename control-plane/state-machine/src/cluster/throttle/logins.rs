@@ -12,14 +12,13 @@
 use super::{Change, RecordKind, ThrottleRecords, Verdict};
 use crate::tables::{ReadTables, TableError};
 use sealane_records::v1::{LoginStep, ThrottleRecord, login_step::Step};
-use sealane_types::MAX_LOGIN_WAIT_MS;
+use sealane_types::{DAY_MS, MAX_LOGIN_WAIT_MS};
 
 /// Time without a further failure after which failures are forgotten, in milliseconds.
 const FAILURE_RETENTION_MS: u64 = 3_600_000;
 /// How long a network stays known for a user after the last recorded successful login, in
 /// milliseconds.
-const KNOWN_NETWORK_MS: u64 = 8 * DAY;
-const DAY: u64 = 86_400_000;
+const KNOWN_NETWORK_MS: u64 = 8 * DAY_MS;
 /// Number of failures before throttling begins for one name at one network. `FREE_OF_MANY` is the
 /// same for a whole network, or for a name across all networks.
 const FREE: u32 = 3;
@@ -115,7 +114,7 @@ fn succeeded<T: ReadTables>(memory: &ThrottleRecords<'_, T>, pair: Vec<u8>) -> R
     }
     let known = memory.get(RecordKind::KnownPair, &pair)?;
     let until_ms = memory.now.saturating_add(KNOWN_NETWORK_MS);
-    if known.is_none_or(|r| r.until_ms + DAY <= until_ms) {
+    if known.is_none_or(|r| r.until_ms + DAY_MS <= until_ms) {
         let record = ThrottleRecord { until_ms, ..Default::default() };
         changes.push((RecordKind::KnownPair, pair, Some(record)));
     }

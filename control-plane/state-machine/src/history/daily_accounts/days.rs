@@ -10,13 +10,14 @@
 //!
 //! A closed day is never opened again, whatever the clocks do. A day on which the shard applied no
 //! entry has no rows.
-use super::{DailyAccounts, KEPT_DAYS, day_of};
+use super::{DailyAccounts, KEPT_DAYS};
 use crate::{
     records::{decode, get, prefix_end, put},
     tables::{ReadTables, Table, TableError, WriteTables},
 };
 use bytes::Bytes;
 use sealane_records::v1::{self, BookAccount};
+use sealane_types::day_of;
 
 const TABLE: Table = Table::ClosedDay;
 

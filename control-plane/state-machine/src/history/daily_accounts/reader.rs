@@ -1,12 +1,13 @@
 //! Reading the daily accounts. Entries may be applied meanwhile. Each account is one record and so is
 //! consistent in itself, but the open accounts of two holders may be from different moments.
-use super::{day_of, days};
+use super::days;
 use crate::{
     records::{clock, decode, get},
     tables::{ReadTables, Table, TableError},
 };
 use bytes::Bytes;
 use sealane_records::v1::{self, BookAccount, shard_day::State};
+use sealane_types::day_of;
 use std::collections::BTreeMap;
 
 type Accounts = Vec<(Bytes, BookAccount)>;

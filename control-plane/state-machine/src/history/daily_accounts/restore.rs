@@ -1,11 +1,12 @@
 //! Continuing the daily accounts of a backup.
-use super::{DailyAccounts, accounts::add_waiting, day_of, days};
+use super::{DailyAccounts, accounts::add_waiting, days};
 use crate::{
     records::put,
     step::ApplyContext,
     tables::{Table, TableError, WriteTables},
 };
 use sealane_records::v1::{self, BookAccount};
+use sealane_types::day_of;
 use std::collections::BTreeMap;
 
 /// Replaces the accounts of a shard that has never had mail by the `open` ones of a backup, whose rows

@@ -6,9 +6,8 @@ use crate::{
 };
 use sealane_evidence::certified::Offer;
 use sealane_records::v1;
-use sealane_types::{MessageId, ShardId};
+use sealane_types::{DAY_MS, MessageId, ShardId};
 
-const DAY_MS: u64 = 86_400_000;
 /// The maximum age of the messages whose offers are found, in days.
 const MAX_DAYS: u64 = 31;
 /// The number of rows after which the scan ends.

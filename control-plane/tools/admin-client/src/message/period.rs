@@ -5,8 +5,7 @@ use jiff::{
     tz::TimeZone,
 };
 use sealane_runtime::{config::ConfigSpan, world::now_ms};
-
-const DAY_MS: u64 = 86_400_000;
+use sealane_types::DAY_MS;
 
 /// Parses the start of a period into Unix milliseconds.
 pub fn since(text: &str) -> Result<u64, String> {

@@ -1,6 +1,7 @@
 //! The TLS reports (RFC 8460) that others sent about our mail servers. Anyone can send one.
 use jiff::Timestamp;
 use sealane_cluster_admin::{CallError, Cluster};
+use sealane_types::DAY_SECONDS;
 use sealane_wire::v1::{self, tls_policy_sessions::PolicyType, transport_client::TransportClient};
 
 /// Maximum number of failure types that [`causes`] names.
@@ -22,7 +23,7 @@ pub async fn list(cluster: &Cluster, domain: Option<&str>) -> Result<Vec<v1::Rec
 
 /// Formats the day of a report, which is counted from 1970, such as "2024-10-04".
 pub fn date(day: u32) -> String {
-    let at = Timestamp::from_second(i64::from(day) * 86_400);
+    let at = Timestamp::from_second(i64::from(day) * DAY_SECONDS.cast_signed());
     at.map(|t| t.strftime("%Y-%m-%d").to_string()).unwrap_or_default()
 }
 

@@ -8,11 +8,11 @@ use axum::{Router, response::Response, routing::get};
 use sealane_admin_client::dmarc::{Summary, Tally, fetch};
 use sealane_cluster_admin::access::Ability;
 use sealane_doctor::{name_sources, own_addresses};
+use sealane_types::DAY_MS;
 use serde::Deserialize;
 use std::ops::RangeInclusive;
 
 const PATH: &str = "/dmarc";
-const DAY_MS: u64 = 86_400_000;
 /// The value, the label and the number of days of each period. The first is the default.
 const PERIODS: [(&str, &str, u32); 3] =
     [("week", "The last 7 days", 7), ("day", "Since yesterday", 1), ("month", "The last 30 days", 30)];

@@ -1,6 +1,7 @@
 //! Times and durations.
 use askama::filters::HtmlSafe;
 use jiff::Timestamp;
+use sealane_types::DAY_SECONDS;
 use std::fmt;
 
 /// A time as a `<time>` element. It is written in UTC, and the script turns it into local time.
@@ -77,7 +78,7 @@ impl fmt::Display for Age {
             seconds @ 0..120 => write!(f, "{seconds} s"),
             seconds @ 120..7200 => write!(f, "{} min", seconds / 60),
             seconds @ 7200..172_800 => write!(f, "{} h", seconds / 3600),
-            seconds => write!(f, "{} days", seconds / 86_400),
+            seconds => write!(f, "{} days", seconds / DAY_SECONDS),
         }
     }
 }

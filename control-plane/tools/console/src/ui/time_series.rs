@@ -1,6 +1,7 @@
 //! A line chart of counts over time.
 use super::{Count, Time, Tone};
 use askama::{Template, filters::HtmlSafe};
+use sealane_types::DAY_MS;
 
 /// The width and height of the drawing, in the units of its `viewBox`.
 const SIZE: u128 = 1000;
@@ -8,7 +9,6 @@ const SIZE: u128 = 1000;
 const DIVISIONS: u64 = 4;
 /// Maximum number of points of a line. Beyond that, neighbouring intervals are added up.
 const MAX_POINTS: usize = 96;
-const DAY_MS: u64 = 86_400_000;
 
 /// One line of a [`TimeSeries`].
 #[derive(Debug, Clone)]

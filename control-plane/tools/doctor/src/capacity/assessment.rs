@@ -3,10 +3,10 @@
 //!
 //! Whatever leads to a warning rests on the mail that was counted. A young cluster's first hours are
 //! scaled up to a day only for the figure of how long its space would last.
+use sealane_types::DAY_MS;
 use sealane_wire::v1;
 use std::collections::BTreeMap;
 
-pub(super) const DAY_MS: u64 = v1::TrafficBucket::WINDOW_MS;
 /// The shortest time over which a rate is taken. A clock that is behind makes a shard's age 0.
 const MIN_PERIOD_MS: u64 = 1000;
 

@@ -12,9 +12,10 @@ use pgp::{
     packet::{SignatureType, SignatureVersion},
     types::Tag,
 };
+use sealane_types::DAY_SECONDS;
 
 /// Seconds that the clock of a sender may be ahead.
-const MAX_CLOCK_SKEW: u64 = 24 * 60 * 60;
+const MAX_CLOCK_SKEW: u64 = DAY_SECONDS;
 
 /// Verifies all signature packets in `block` over `content`.
 pub(super) fn verify(content: &[u8], block: &[u8], context: Context<'_>) -> Signature {

@@ -2,6 +2,7 @@
 use crate::{Hash, hex, plain, sha256, statement};
 use aws_lc_rs::signature::{ED25519, RSA_PKCS1_2048_8192_SHA256, UnparsedPublicKey, VerificationAlgorithm};
 use data_encoding::{BASE64, HEXLOWER};
+use sealane_types::is_within;
 use std::collections::BTreeMap;
 
 const HEAD: &str = "sealane-answer/v1";
@@ -67,8 +68,7 @@ impl DomainAnswer {
         let domain = address.rsplit_once('@').map_or("", |(_, domain)| domain);
         let domain = domain.to_ascii_lowercase();
         let own = self.domain.to_ascii_lowercase();
-        let above = domain.strip_suffix(&own);
-        !own.is_empty() && above.is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+        !own.is_empty() && is_within(&domain, &own)
     }
 }
 

@@ -4,9 +4,10 @@ use super::{
     macros::{DomainSpec, Variables},
     record::{self, Mechanism, PrefixLengths, Record},
 };
-use crate::domain::{MAX_NAME_BYTES, is_within};
+use crate::domain::MAX_NAME_BYTES;
 use hickory_resolver::proto::rr::{Name, RData, RecordType};
 use sealane_next_hop::{Missing, Resolver};
+use sealane_types::is_within;
 use std::net::IpAddr;
 
 /// Maximum number of terms that query DNS, over all records of one evaluation. This also bounds the

@@ -144,7 +144,7 @@ fn reports(document: &Value, attachment: &Attachment) -> Result<Vec<v1::Received
     let report = |(domain, policies)| v1::ReceivedTlsReport {
         organization: organization.clone().unwrap_or_default(),
         report_id: report_id.clone().unwrap_or_default(),
-        day: u32::try_from(begin / crate::DAY_SECONDS).unwrap_or_default(),
+        day: u32::try_from(begin / crate::DAY_SECONDS.cast_signed()).unwrap_or_default(),
         sessions: Some(v1::TlsSessions { domain, rua: Vec::new(), policies }),
     };
     Ok(domains.into_iter().map(report).collect())

@@ -17,13 +17,12 @@
 //! - In SRS1 it is preceded by the day, so that these addresses expire too.
 use crate::{address::fold, yaml::names::written_local_part};
 use aws_lc_rs::{constant_time, hmac};
-use sealane_types::Mailbox;
+use sealane_types::{DAY_MS, Mailbox};
 
 /// The number of days after the day of its creation on which an address is still valid.
 const MAX_AGE_DAYS: u64 = 21;
 /// The longest address that fits a path of 256 bytes (RFC 5321 section 4.5.3.1.3).
 const MAX_ADDRESS_BYTES: usize = 254;
-const DAY_MS: u64 = 86_400_000;
 const HASH_BYTES: usize = 5;
 const BASE32: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
 

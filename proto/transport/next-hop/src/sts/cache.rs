@@ -7,6 +7,7 @@ use crate::{
 use futures_util::future::BoxFuture;
 use moka::{policy::EvictionPolicy, sync::Cache};
 use sealane_runtime::world;
+use sealane_types::DAY_MS;
 use std::{fmt::Debug, sync::Arc, time::Duration};
 use tokio::{
     sync::Mutex as AsyncMutex,
@@ -18,9 +19,8 @@ const MAX_DOMAINS: u64 = 20_000;
 /// The delay before a failed fetch is retried (RFC 8461 section 3.3), and before the persistent
 /// store is asked again about a domain.
 const RETRY_DELAY: Duration = Duration::from_secs(300);
-/// One day in milliseconds. A policy is refreshed after this, or after half its `max_age` if
-/// sooner.
-const DAY_MS: u64 = 86_400_000;
+/// A policy is refreshed after this, or after half its `max_age` if sooner.
+const REFRESH_AFTER_MS: u64 = DAY_MS;
 /// Timeout for reading from the persistent store. It allows for several unreachable nodes.
 const STORE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -210,7 +210,7 @@ impl DomainEntry {
             return true;
         };
         let age = world::now_ms().saturating_sub(policy.fetched_at);
-        let refresh = DAY_MS.min(policy.max_age * 500);
+        let refresh = REFRESH_AFTER_MS.min(policy.max_age * 500);
         let may_be_stale = self.may_be_stale && u128::from(age) >= RETRY_DELAY.as_millis();
         may_be_stale || policy.id != id || age >= refresh
     }

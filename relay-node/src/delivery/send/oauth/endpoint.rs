@@ -6,7 +6,7 @@ use http::{
 use http_body_util::Full;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use sealane_runtime::https::{self, Route, Server};
-use sealane_types::sanitize;
+use sealane_types::{DAY_SECONDS, sanitize};
 use sealane_wire::v1::{OauthClient, oauth_client::Grant};
 use serde_json::Value;
 use std::{fmt::Display, time::Duration};
@@ -24,7 +24,7 @@ const MAX_QUOTED_BYTES: usize = 200;
 const MIN_ECHO_BYTES: usize = 8;
 /// The lifetime that is assumed if the endpoint gives none, and the longest that is believed.
 const DEFAULT_LIFETIME: Duration = Duration::from_secs(600);
-const MAX_LIFETIME: Duration = Duration::from_secs(86_400);
+const MAX_LIFETIME: Duration = Duration::from_secs(DAY_SECONDS);
 /// The bytes that are percent-encoded in a form.
 const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
 

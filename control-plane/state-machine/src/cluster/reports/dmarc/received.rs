@@ -10,9 +10,10 @@ use crate::{
 use bytes::Bytes;
 use prost::Message;
 use sealane_records::{
-    reports::{MAX_RECEIVED_BYTES, RETENTION_DAYS, compact, day_of, is_kept, is_within},
+    reports::{MAX_RECEIVED_BYTES, RETENTION_DAYS, compact, is_kept},
     v1::{self, dmarc_reporters::Entry, unread_reports::Cause},
 };
+use sealane_types::{day_of, is_within};
 
 const TABLE: Table = Table::DmarcReceived;
 /// Maximum number of reporters for one domain.
@@ -136,7 +137,7 @@ fn take_slot(t: &mut impl WriteTables, today: u32, domain: &str, reporter: &str)
 
 /// Whether one name is the other or lies below it. A subdomain without a DMARC record is in its parent's reports.
 fn are_related(a: &str, b: &str) -> bool {
-    is_within(a, b) || is_within(b, a)
+    is_within(a, b.trim_start_matches('.')) || is_within(b, a.trim_start_matches('.'))
 }
 
 /// Returns a page of the received DMARC reports, by day, about the domains for which `is_visible` holds.

@@ -1,6 +1,7 @@
 //! Fetches a sample of recent mail that is bounded in size and time.
 use super::DAYS;
 use sealane_cluster_admin::{CallError, Cluster, MAX_MESSAGES_PER_PAGE};
+use sealane_types::DAY_MS;
 use sealane_wire::v1;
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -12,7 +13,6 @@ use tokio::time::Instant;
 pub(super) const MAX_RECIPIENTS: usize = 5000;
 /// The time after which no further page is asked for.
 const DEADLINE: Duration = Duration::from_secs(6);
-const DAY_MS: u64 = 86_400_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Sample {

@@ -9,6 +9,7 @@ use sealane_admin_client::tls::{
     partners::{Partner, Summary, Verification},
     text::session,
 };
+use sealane_types::DAY_MS;
 use sealane_wire::v1;
 use serde::Deserialize;
 use std::cmp::Reverse;
@@ -16,7 +17,6 @@ use std::cmp::Reverse;
 pub(super) const PATH: &str = "/tls";
 /// Maximum number of lines about the hosts of one partner.
 const MAX_HOST_LINES: usize = 5;
-const DAY_MS: u64 = 86_400_000;
 
 /// How far back deliveries are counted.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Deserialize)]

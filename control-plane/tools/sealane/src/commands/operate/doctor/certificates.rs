@@ -10,9 +10,8 @@ use sealane_runtime::{
     identity::{Identity, IdentityConfig, provider},
     pem::PemFile,
 };
+use sealane_types::DAY_SECONDS;
 use std::sync::Arc;
-
-const DAY: i64 = 24 * 3600;
 
 fn now() -> i64 {
     i64::try_from(now_ms() / 1000).unwrap_or(i64::MAX)
@@ -27,7 +26,7 @@ fn check_validity(subject: &str, info: &x509::CertificateInfo, now: i64, renew: 
     if left <= 0 {
         return fail(subject, "the certificate has expired", renew);
     }
-    let text = format!("the certificate is valid for {} more days", left / DAY);
+    let text = format!("the certificate is valid for {} more days", left / DAY_SECONDS.cast_signed());
     if left.unsigned_abs() < sealane_doctor::RENEWAL_MARGIN.as_secs() {
         warn(subject, text, renew)
     } else {
@@ -111,6 +110,8 @@ mod tests {
     use super::*;
     use crate::commands::operate::doctor::Severity;
     use crate::local_config::CertificateFiles;
+
+    const DAY: i64 = DAY_SECONDS.cast_signed();
 
     #[test]
     fn a_certificate_is_a_warning_before_it_expires() {

@@ -13,10 +13,8 @@ use sealane_admin_client::{
 };
 use sealane_cluster_admin::NODE_TIMEOUT;
 use sealane_policy::{PolicySnapshot, to_yaml};
-use sealane_types::DomainName;
+use sealane_types::{DAY_MS, DomainName};
 use serde_json::json;
-
-const DAY: u64 = 86_400_000;
 
 #[derive(Args, Debug)]
 pub(crate) struct LearnArgs {
@@ -31,7 +29,7 @@ pub(crate) struct LearnArgs {
 }
 
 pub(crate) async fn run(args: LearnArgs, connection: &Connection, output: Option<Output>) -> anyhow::Result<()> {
-    let since = now_ms().saturating_sub(u64::from(args.days) * DAY);
+    let since = now_ms().saturating_sub(u64::from(args.days) * DAY_MS);
     let summary = summarize(&connection.cluster().await?, since).await?;
     report_gaps(Some(&summary.gaps));
     if summary.is_truncated {

@@ -2,9 +2,8 @@
 //! progressed.
 use crate::{Connection, output::now_ms};
 use sealane_policy::{PolicySnapshot, day_limit, warm_up_receiver};
+use sealane_types::day_of;
 use sealane_wire::v1::{self, transport_client::TransportClient};
-
-const DAY: u64 = 86_400_000;
 
 /// Describes a source of outgoing mail, such as "192.0.2.5, called out.example.org".
 fn source(e: &v1::Egress) -> String {
@@ -56,7 +55,7 @@ pub(crate) async fn explain(
     let known = reply.await?.warm_ups;
     let known = known.iter().find(|w| [&egress.address, &egress.proxy].contains(&&w.address));
     let sent = known.map_or(0, |w| w.messages);
-    let day = u32::try_from(now_ms() / DAY).unwrap_or(u32::MAX);
+    let day = day_of(now_ms());
     Ok(Some(progress(egress, warm_up, sent, day)))
 }
 
