@@ -4,6 +4,7 @@
 //! of existing users.
 
 mod evidence;
+mod records;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -148,8 +149,7 @@ impl Fixture {
     pub(super) fn inspection_is_unchanged(self, folder: &Path, options: &[&str]) -> Result<()> {
         let inspect = [&["backup", "inspect", "backup.sealane"], options].concat();
         let now = offline(folder, &inspect)?;
-        let saved: Value = serde_json::from_slice(&fs::read(self.path("inspect.json"))?)?;
-        for (field, value) in saved.as_object().context("an object")? {
+        for (field, value) in self.json("inspect.json")?.as_object().context("an object")? {
             ensure!(now[field] == *value, "{field}: {now}");
         }
         Ok(())

@@ -7,53 +7,18 @@
 //! in the WAL. `answers.json` has what that build printed for each command line, without the event
 //! cursors, which a restore changes, and without what another attempt changes of queued mail.
 
-use std::collections::BTreeMap;
-use std::fs;
+use anyhow::Result;
 
-use anyhow::{Result, ensure};
-use sealane_tests::cluster::Cluster;
-use sealane_tests::wait;
-use serde_json::{Value, json};
-
-use super::all_records::printed;
-use super::fixture::{self, Fixture, TIMEOUT};
-use super::text;
+use super::fixture::{self, Fixture};
 
 const FORMAT_4: Fixture = Fixture { folder: "format-4", documents: 6, long_lines: 200 };
 const FORMAT_5: Fixture = Fixture { folder: "format-5", ..FORMAT_4 };
-
-/// Returns whether `now` has all fields and items of `saved`. It may have more.
-fn includes(now: &Value, saved: &Value) -> bool {
-    match (now, saved) {
-        (Value::Object(now), Value::Object(saved)) => {
-            saved.iter().all(|(name, field)| now.get(name).is_some_and(|now| includes(now, field)))
-        }
-        (Value::Array(now), Value::Array(saved)) => saved.iter().all(|item| now.iter().any(|now| includes(now, item))),
-        _ => now == saved,
-    }
-}
-
-/// Checks that the cluster has the fixture's records, evidence and mail.
-async fn holds_everything(cluster: &Cluster, fixture: Fixture) -> Result<()> {
-    let saved: BTreeMap<String, Value> = serde_json::from_slice(&fs::read(fixture.path("answers.json"))?)?;
-    for (line, saved) in &saved {
-        // The search index is built after the start.
-        wait::until(line, TIMEOUT, || async {
-            let now = Value::from(printed(cluster, line).await?);
-            ensure!(includes(&now, saved), "was {saved}\nis  {now}");
-            Ok(())
-        })
-        .await?;
-    }
-    fixture.evidence_is_given_again(cluster).await?;
-    fixture.everything_arrives_as_signed(cluster).await
-}
 
 async fn volume_opens_whole(fixture: Fixture) -> Result<()> {
     let mut cluster = fixture::cluster().await?;
     fixture.replace_volume(&mut cluster)?;
     fixture::start_and_convert(&mut cluster).await?;
-    holds_everything(&cluster, fixture).await?;
+    fixture.everything_is_kept(&cluster).await?;
     cluster.pass()
 }
 
@@ -78,14 +43,8 @@ fn saved_evidence_of_cluster_version_17_still_verifies() -> Result<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_of_cluster_version_17_is_inspected_as_before_and_restored_whole() -> Result<()> {
-    FORMAT_5.inspection_is_unchanged(&FORMAT_5.path(""), &["--passphrase-file", "passphrase"])?;
     let cluster = fixture::cluster().await?;
-    let backup = FORMAT_5.path("backup.sealane");
-    let passphrase = FORMAT_5.path("passphrase");
-    let restore = ["restore", text(&backup), "--yes"];
-    let restore = [&restore[..], &["--passphrase-file", text(&passphrase)]].concat();
-    let restored = cluster.admin_json(&restore).await?;
-    ensure!(restored["withoutKeys"] == json!([]), "{restored}");
-    holds_everything(&cluster, FORMAT_5).await?;
+    FORMAT_5.inspect_and_restore(&cluster).await?;
+    FORMAT_5.everything_is_kept(&cluster).await?;
     cluster.pass()
 }
