@@ -13,6 +13,7 @@ mod letters;
 mod salvage;
 mod survivor;
 mod unfinished;
+mod version_18;
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixListener;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
@@ -51,7 +51,11 @@ impl Machine {
     }
 
     fn command(&self) -> Command {
-        let mut command = Command::new(self.cluster.layout.sealane());
+        self.sendmail(Command::new(self.cluster.layout.sealane()))
+    }
+
+    /// Completes a command line that ends with the program `sealane`.
+    fn sendmail(&self, mut command: Command) -> Command {
         command.env("SEALANE_SENDMAIL_CONFIG", self.folder.join("sendmail.yaml"));
         command.env("SEALANE_SENDMAIL_SOCKET", self.folder.join("socket"));
         command.arg("sendmail");
@@ -60,7 +64,17 @@ impl Machine {
 
     /// Starts the spool service as systemd does.
     fn serve(&self, socket: &UnixListener) -> Result<Running> {
-        let mut command = self.command();
+        self.serve_with(self.command(), socket)
+    }
+
+    /// Starts the service in a user namespace in which this account is root, and so sees the mail of all accounts.
+    fn serve_as_root(&self, socket: &UnixListener) -> Result<Running> {
+        let mut unshare = Command::new("unshare");
+        unshare.arg("--map-root-user").arg(self.cluster.layout.sealane());
+        self.serve_with(self.sendmail(unshare), socket)
+    }
+
+    fn serve_with(&self, mut command: Command, socket: &UnixListener) -> Result<Running> {
         command.arg("--serve").arg(self.folder.join("spool"));
         command.stdin(OwnedFd::from(socket.try_clone()?));
         Ok(Running::new(command.spawn()?))
@@ -75,9 +89,13 @@ impl Machine {
         Ok(())
     }
 
+    fn mailq(&self) -> Result<String> {
+        Ok(String::from_utf8(tools::run(self.command().arg("-bp"))?.stdout)?)
+    }
+
     async fn mailq_shows(&self, text: &str) -> Result<()> {
         wait::until(text, TIMEOUT, || async {
-            let listing = String::from_utf8(tools::run(self.command().arg("-bp"))?.stdout)?;
+            let listing = self.mailq()?;
             ensure!(listing.contains(text), "{listing}");
             Ok(())
         })
@@ -161,5 +179,32 @@ async fn without_a_spool_the_exit_code_of_sendmail_is_the_relays_answer() -> Res
     machine.send(&CRON, "", 75)?;
     machine.cluster.start(RELAY)?;
     machine.cluster.ready(RELAY, TIMEOUT).await?;
+    machine.cluster.pass()
+}
+
+/// Release 0.4.0 wrote this spool for root: a message that the relay refused, and one of cron while the relay was down.
+/// `mailq.txt` has what it listed, without the reason for the deferral, which the spool does not store.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_spool_of_cluster_version_18_is_listed_as_before_and_only_its_waiting_mail_is_submitted() -> Result<()> {
+    let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fixtures/version-18");
+    let mut machine = Machine::start().await?;
+    tools::run(Command::new("cp").arg("-r").arg(fixture.join("spool")).arg(&machine.folder))?;
+    machine.cluster.kill(RELAY)?;
+    let socket = UnixListener::bind(machine.folder.join("socket"))?;
+    let _service = machine.serve_as_root(&socket)?;
+    let listing = machine.mailq()?;
+    let stored: String = listing.split_inclusive('\n').filter(|line| !line.contains("(deferred: ")).collect();
+    ensure!(stored == fs::read_to_string(fixture.join("mailq.txt"))?, "{listing}");
+
+    machine.cluster.start(RELAY)?;
+    machine.cluster.ready(RELAY, TIMEOUT).await?;
+    machine.send(&["-q"], "", 0)?;
+    machine.mailq_shows(" in 1 Request.").await?;
+    let delivered = machine.delivered().await?;
+    let waiting = fs::read_to_string(fixture.join("spool/30582c72b1342053"))?;
+    let content = waiting.splitn(3, '\n').last().context("no content")?;
+    ensure!(matches!(&delivered[..], [one] if one.ends_with(content)), "{delivered:?}");
+    let refused = "spool/0cc8e7453e103dc5";
+    ensure!(fs::read(machine.folder.join(refused))? == fs::read(fixture.join(refused))?);
     machine.cluster.pass()
 }

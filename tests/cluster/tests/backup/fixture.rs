@@ -13,13 +13,15 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use sealane_tests::cluster::Cluster;
+use sealane_tests::cluster::{Builder, Cluster};
 use sealane_tests::{policy, tools, volume, wait};
 use serde_json::Value;
 
+pub(super) use self::records::still_prints;
+
 pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) const NODE: &str = "control-plane-1";
-const RELAY: &str = "relay-node-1";
+pub(super) const RELAY: &str = "relay-node-1";
 /// The `X-Fixture` header field and the recipients of each message. The message to f@one.example is
 /// held.
 const MAIL: [(&str, &[&str]); 7] = [
@@ -49,17 +51,20 @@ fn offline(folder: &Path, arguments: &[&str]) -> Result<Value> {
     Ok(serde_json::from_slice(&output.stdout)?)
 }
 
-/// Starts one control-plane node and one relay, under the cluster and node names that the fixture's
+/// Configures one control-plane node and one relay, under the cluster and node names that the fixture's
 /// volume records.
-pub(super) async fn cluster() -> Result<Cluster> {
+pub(super) fn builder() -> Builder {
     let builder = Cluster::builder().name("fixture").control_planes(1);
-    let builder = builder.relays(1).bare().settings(|s| {
+    builder.relays(1).bare().settings(|s| {
         s.shards = 2;
         // Keep the records of finished mail, however old the fixture is.
         let retention = "history: { keep: 36500d }\ntrace: { retention: 36500d }\n";
         s.control_lines.insert(NODE.into(), retention.into());
-    });
-    builder.start().await
+    })
+}
+
+pub(super) async fn cluster() -> Result<Cluster> {
+    builder().start().await
 }
 
 /// Starts the cluster after [`Fixture::replace_volume`], and waits until its volume is converted.
