@@ -2,13 +2,13 @@
 # package manager, nobody to log in as; it runs as 65532 on a root file system that may be read-only.
 # `make image` packs the same files without a Docker engine.
 #
-#   docker build -t sealane:0.4.0 .
+#   docker build -t sealane:0.5.0 .
 #
 # Where no registry can be reached, name images that are there. The builder needs Rust 1.95 and is Debian or has g++,
 # make, pkg-config, libclang and libunbound; packages that are missing are installed by apt. Crates: `cargo vendor`, its lines in
 # .cargo/config.toml, and CARGO_FLAGS=--offline.
 #
-#   docker build --build-arg BUILDER=my-rust --build-arg RUNTIME=scratch --build-arg CARGO_FLAGS=--offline -t sealane:0.4.0 .
+#   docker build --build-arg BUILDER=my-rust --build-arg RUNTIME=scratch --build-arg CARGO_FLAGS=--offline -t sealane:0.5.0 .
 #
 # The list of what is in it (CycloneDX) is in the image: /usr/share/doc/sealane/sbom.cdx.json. As an attestation beside the image:
 # docker buildx build --sbom=true --provenance=true.
@@ -30,7 +30,7 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry \
     && .ci/image-root target/release /out
 
 FROM ${RUNTIME}
-ARG VERSION=0.4.0
+ARG VERSION=0.5.0
 ARG REVISION=unknown
 ARG CREATED=1970-01-01T00:00:00Z
 LABEL org.opencontainers.image.title="Sealane" \

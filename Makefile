@@ -18,8 +18,8 @@
 #   make test-postfix             sites in real Postfix and, imported, in Sealane, with Dovecot, milters and slapd; as root;
 #                                 TESTS=WORD runs a part of it; test-full includes one site
 #   make test-otelcol             export to a real OpenTelemetry Collector, which is built once with Go; not part of the gate
-#   make test-upgrade             upgrade a cluster from cluster version 17, which is built once, and roll it back; FROM=8
-#                                 starts from that version, OLD=FOLDER from built programs; not part of the gate
+#   make test-upgrade             upgrade a cluster from cluster version 18, which is built once, and roll it back; FROM=17
+#                                 or 8 starts from that version, OLD=FOLDER from built programs; not part of the gate
 #   make test-k8s                 the chart and the operator on a real API server, installed by micromamba or built with Go;
 #                                 TESTS=NAME runs a part of it, SEALANE_UPDATE=1 writes the expected objects anew
 #   make e2e-k8s                  the Kubernetes manual on three real nodes of its own, from `make image` to a restore, with
@@ -200,9 +200,10 @@ test-otelcol: packages-test
 	tests/interop/otelcol/run $(TARGET)/debug $(if $(TESTS),-k "$(TESTS)")
 
 # The last commit of each cluster version from which an upgrade is tested. Its programs stay in ~/.cache/sealane/upgrade.
+COMMIT_18 := a100e2f1
 COMMIT_17 := 7cfa5231
 COMMIT_8 := 7503a6c
-OLD_COMMIT = $(or $(COMMIT_$(or $(FROM),17)),$(error FROM is a cluster version: 17 or 8))
+OLD_COMMIT = $(or $(COMMIT_$(or $(FROM),18)),$(error FROM is a cluster version: 18, 17 or 8))
 
 test-upgrade: packages-test
 	$(BUILD) $(LOCAL)

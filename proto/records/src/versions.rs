@@ -24,16 +24,17 @@
 //! | 16 | the state and the steps of a letter, and the mails that belong to it; the author of a message |
 //! | 17 | `via`, `followAliases` and `hideClient` in rules; `utf8Header`; Dovecot and socketmap directories, `deliverTo`, and the owners of addresses; the delay of an ACME rejection; `skipSuppressed`; From, To and the time of expiry in events |
 //! | 18 | everything that is new in release 0.4.0 |
+//! | 19 | everything that is new in release 0.5.0 |
 //!
-//! A release has one cluster version. Until 0.4.0 is released, every change joins version 18, so two
-//! builds of 18 from before the release may differ, and must not be mixed in a cluster. After a
+//! A release has one cluster version. Until 0.5.0 is released, every change joins version 19, so two
+//! builds of 19 from before the release may differ, and must not be mixed in a cluster. After a
 //! release, the first such change raises the cluster version and the package version.
 use prost::encoding::{WireType, decode_key, decode_varint, encode_key, encode_varint};
 use std::{fmt, iter::from_fn};
 
 /// The cluster version of this build. Any change to the result of applying a log, or to the meaning
 /// of a policy, needs a version that no release has.
-pub const CLUSTER_VERSION: u32 = 18;
+pub const CLUSTER_VERSION: u32 = 19;
 
 /// The gRPC metadata key under which a relay announces its cluster version in every call.
 pub const RELAY_VERSION_KEY: &str = "sealane-relay-version";

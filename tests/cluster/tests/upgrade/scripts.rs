@@ -16,10 +16,12 @@ use super::{Build, NODES, RELAYS, SavedEvidence};
 type Correction = (&'static str, &'static str, &'static str);
 
 /// The corrections, each under the first cluster version that is tested and has them.
-const CORRECTED: &[(u64, &[Correction])] = &[(17, CORRECTED_IN_17), (18, CORRECTED_IN_18)];
+const CORRECTED: &[(u64, &[Correction])] = &[(17, CORRECTED_IN_17), (18, CORRECTED_IN_18), (19, CORRECTED_IN_19)];
+
+const CORRECTED_IN_19: &[Correction] =
+    &[("backup", ".software = ", "It is the package version of the program that wrote the backup.")];
 
 const CORRECTED_IN_18: &[Correction] = &[
-    ("backup", ".software = ", "It is the package version of the program that wrote the backup."),
     (
         "policy schema",
         ".description = ",
@@ -128,10 +130,16 @@ impl Outcome {
             }
         };
         self.shape.insert(format!("{path}: {json_type}"));
-        if !value.is_array() && !value.is_object() {
+        if !value.is_array() && !value.is_object() && !value.as_str().is_some_and(is_free_space) {
             self.values.insert(format!("{indexed} = {value}"));
         }
     }
+}
+
+/// Whether `text` is one in which `doctor` gives free disk space. Other programs write to the same disk, so two runs
+/// may agree on it by chance.
+fn is_free_space(text: &str) -> bool {
+    text.ends_with("B free") || text.contains("B above the reserve")
 }
 
 /// Returns the name of an `item` of the array at `path`, if that lists a JSON Schema's choices, whose order means
@@ -276,4 +284,11 @@ fn a_field_may_be_added_but_no_steady_result_may_change() {
     let lost = |json| lost_results([&choices, &choices], &run(0, json)).len();
     assert_eq!(lost(r#"{"enum": ["a", "new", "b"]}"#), 0);
     assert_eq!(lost(r#"{"enum": ["a", "new"]}"#), 1);
+}
+
+#[test]
+fn the_free_disk_space_of_a_finding_is_not_compared() {
+    let values = |json: &str| Outcome::new("doctor".into(), Some(0), json.as_bytes()).values;
+    assert!(values(r#"["/data: 80.1 GiB free", "a: 79.6 GiB above the reserve; it has stored no mail"]"#).is_empty());
+    assert_eq!(values(r#"["a: none above the reserve"]"#).len(), 1);
 }
