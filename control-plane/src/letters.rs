@@ -26,8 +26,7 @@ use sealane_types::{GroupId, MessageId};
 use sealane_wire::{
     domain_of, gates,
     v1::{
-        self, Letter, LetterMailKind, LetterStep, LetterStepKind, command::Op, command_reply::Result as Answer,
-        pickup_op::Step, recipient_record::State,
+        self, Letter, LetterMailKind, LetterStep, LetterStepKind, command::Op, pickup_op::Step, recipient_record::State,
     },
 };
 use std::{collections::BTreeMap, time::Duration};
@@ -99,14 +98,9 @@ impl<'a> Letters<'a> {
                     .map(|(recipient, step)| v1::RecipientStep { recipient, step: Some(step) })
                     .collect(),
             });
-            match self.proposer.propose(GroupId::META, op).await?.reply.result {
-                Some(Answer::Letters(found)) => {
-                    let found = found.letters.into_iter();
-                    all.extend(found.filter_map(|l| Some((l.recipient, l.letter?))));
-                }
-                Some(Answer::Refused(r)) => return Err(Status::unavailable(r.reason)),
-                _ => return Err(Status::internal("unexpected answer of the state machine")),
-            }
+            let found: v1::RecipientLetters =
+                self.proposer.ask_or(GroupId::META, op, |why| Status::unavailable(why.reason)).await?;
+            all.extend(found.letters.into_iter().filter_map(|l| Some((l.recipient, l.letter?))));
         }
         Ok(all)
     }

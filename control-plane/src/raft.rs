@@ -11,6 +11,7 @@
 //!
 //! It may import no other folder of this crate.
 
+mod answer;
 mod batcher;
 mod changes;
 mod checked_peers;
@@ -36,6 +37,7 @@ mod transport;
 mod types;
 mod view;
 
+pub(crate) use answer::{FromAnswer, UnexpectedAnswer};
 pub(crate) use checked_peers::CheckedPeers;
 pub(crate) use disk_space::FreeSpace;
 pub use groups::{Committed, Group, Groups, GroupsConfig, ProposeError};

@@ -24,6 +24,7 @@ pub(crate) mod large_request;
 pub(crate) mod letters;
 pub(crate) mod policy;
 pub(crate) mod queue;
+mod refusal;
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Proposing a command to any group from any node, either locally or by forwarding it to the
 //! group's leader.
 use super::cluster_client;
-use crate::raft::{Committed, Group, Groups, ProposeError};
+use crate::raft::{Committed, FromAnswer, Group, Groups, ProposeError};
 use bytes::Bytes;
 use prost::Message;
 use sealane_cluster_admin::cause;
@@ -99,6 +99,21 @@ impl Proposer {
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
         Err(Status::unavailable(format!("group {group} has no reachable leader: {last}")))
+    }
+
+    /// Like [`Self::propose`], but returns the answer. A refusal counts as an unexpected answer.
+    pub(crate) async fn ask<T: FromAnswer>(&self, group: GroupId, op: v1::command::Op) -> Result<T, Status> {
+        Ok(self.propose(group, op).await?.answer()?)
+    }
+
+    /// Like [`Self::ask`], for a command that may be refused. `refused` converts the refusal.
+    pub(crate) async fn ask_or<T: FromAnswer>(
+        &self,
+        group: GroupId,
+        op: v1::command::Op,
+        refused: fn(v1::Refused) -> Status,
+    ) -> Result<T, Status> {
+        self.propose(group, op).await?.answer_or(refused)
     }
 
     /// Returns the nodes that may lead `group`, most likely first. `named` is the leader according

@@ -10,7 +10,7 @@ use crate::{
     members::leadership::LeaderAdvertisements,
     metrics::Metrics,
     policy_view::PolicyView,
-    raft::{Committed, Groups, ProposeError},
+    raft::{Committed, Groups, ProposeError, UnexpectedAnswer},
 };
 use bytes::Bytes;
 use futures_util::future::{join, join_all};
@@ -464,7 +464,7 @@ fn answer(id: Bytes, committed: Committed, lease: Duration) -> v1::SubmitOutcome
         Some(Answer::Aborted(_)) if mutant!(AcksWithdrawnEnqueue) => outcome(id, Kind::Durable, String::new()),
         Some(Answer::Aborted(_)) => outcome(id, Kind::Aborted, String::new()),
         Some(Answer::Refused(r)) => outcome(id, Kind::Rejected, format!("{}: {}", r.field, r.reason)),
-        _ => outcome(id, Kind::Rejected, "unexpected answer of the state machine".into()),
+        _ => outcome(id, Kind::Rejected, UnexpectedAnswer.to_string()),
     }
 }
 

@@ -3,7 +3,7 @@
 mod replacement;
 mod replication_factor;
 
-use super::{caller::actor, queue::content::Pieces};
+use super::{caller::actor, queue::content::Pieces, refusal};
 use crate::{
     caller_view::CallerView,
     config::check_key_file,
@@ -18,7 +18,7 @@ use sealane_runtime::{blocking, grpc::Peer};
 use sealane_state_machine::queries;
 use sealane_store::Store;
 use sealane_types::{AccessScope, GroupId};
-use sealane_wire::v1::{self, admin_server::Admin as AdminService, command::Op, command_reply::Result as Answer};
+use sealane_wire::v1::{self, admin_server::Admin as AdminService, command::Op};
 use std::{path::PathBuf, sync::Arc, time::Duration};
 use tonic::{Request, Response, Status};
 
@@ -312,11 +312,8 @@ impl AdminService for AdminRpc {
         };
         let _late = tokio::time::timeout(APPLY_TIMEOUT, seen).await;
         self.groups.refresh_registry();
-        match committed.reply.result {
-            Some(Answer::Node(n)) => Ok(Response::new(v1::ChangeNodeReply { node_id: n.node_id })),
-            Some(Answer::Refused(r)) => Err(Status::failed_precondition(format!("{}: {}", r.field, r.reason))),
-            _ => Err(Status::internal("unexpected answer of the state machine")),
-        }
+        let node: v1::NodeAllocated = committed.answer_or(refusal::failed_precondition)?;
+        Ok(Response::new(v1::ChangeNodeReply { node_id: node.node_id }))
     }
 
     async fn list_audit(&self, request: Request<v1::ListAuditRequest>) -> Result<Response<v1::ListAuditReply>, Status> {

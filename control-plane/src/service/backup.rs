@@ -6,7 +6,7 @@
 //! keys and other secrets.
 pub(crate) mod restore;
 
-use super::caller::actor;
+use super::{caller::actor, refusal};
 use crate::{
     members::proposer::Proposer,
     raft::{Group, Groups, ProposeError, codec},
@@ -17,10 +17,7 @@ use sealane_store::{Export, ReadBody, SnapshotRecord, StoreError};
 use sealane_types::GroupId;
 use sealane_wire::{
     gates,
-    v1::{
-        self, backup_server::Backup as BackupService, command::Op, command_reply::Result as Answer,
-        export_frame::Frame, restore_cluster_op::Step,
-    },
+    v1::{self, backup_server::Backup as BackupService, command::Op, export_frame::Frame, restore_cluster_op::Step},
 };
 use std::{
     pin::Pin,
@@ -57,10 +54,6 @@ pub(crate) struct BackupRpc {
 }
 
 type Out<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
-
-pub(super) fn refusal(r: &v1::Refused) -> Status {
-    Status::failed_precondition(format!("{}: {}", r.field, r.reason))
-}
 
 impl BackupRpc {
     pub(crate) fn new(groups: Arc<Groups>, proposer: Proposer, cluster_name: String, closing: Arc<AtomicBool>) -> Self {
@@ -101,11 +94,8 @@ impl BackupRpc {
     /// Commits an audit record to group 0.
     async fn audit(&self, actor: String, action: &str, detail: String) -> Result<(), Status> {
         let op = Op::Audit(v1::AuditOp { actor, action: action.to_owned(), detail });
-        let committed = self.proposer.propose(GroupId::META, op).await?;
-        match committed.reply.result {
-            Some(Answer::Audited(_)) => Ok(()),
-            _ => Err(Status::internal("unexpected answer of the state machine")),
-        }
+        let v1::Audited {} = self.proposer.ask(GroupId::META, op).await?;
+        Ok(())
     }
 
     /// Sends a group's state to `tx`. Blocks until everything is sent, or the client has
@@ -261,12 +251,8 @@ impl BackupService for BackupRpc {
             revoked_api_keys: r.revoked_api_keys,
             actor,
         });
-        let committed = self.proposer.propose(GroupId::META, op).await?;
-        match committed.reply.result {
-            Some(Answer::Restore(record)) => Ok(Response::new(v1::RestoreClusterReply { record: Some(*record) })),
-            Some(Answer::Refused(r)) => Err(refusal(&r)),
-            _ => Err(Status::internal("unexpected answer of the state machine")),
-        }
+        let record = self.proposer.ask_or(GroupId::META, op, refusal::failed_precondition).await?;
+        Ok(Response::new(v1::RestoreClusterReply { record: Some(record) }))
     }
 
     async fn restore_shard(

@@ -16,6 +16,7 @@ use crate::{
         reachability::Reachability,
     },
     raft::{Group, Groups, ProposeError, codec},
+    service::refusal,
 };
 use prost::Message;
 use sealane_runtime::blocking;
@@ -93,19 +94,9 @@ impl ClusterService for ClusterRpc {
             incarnation: r.incarnation,
             zone: r.zone,
         });
-        let committed = self.proposer.propose(GroupId::META, op).await?;
-        match committed.reply.result {
-            Some(v1::command_reply::Result::Node(n)) => Ok(Response::new(v1::JoinReply {
-                cluster_id: n.cluster_id,
-                node_id: n.node_id,
-                shards: n.shards,
-                replicas: n.replicas,
-            })),
-            Some(v1::command_reply::Result::Refused(r)) => {
-                Err(Status::failed_precondition(format!("{}: {}", r.field, r.reason)))
-            }
-            _ => Err(Status::internal("unexpected answer of the state machine")),
-        }
+        let v1::NodeAllocated { cluster_id, node_id, shards, replicas } =
+            self.proposer.ask_or(GroupId::META, op, refusal::failed_precondition).await?;
+        Ok(Response::new(v1::JoinReply { cluster_id, node_id, shards, replicas }))
     }
 
     async fn identify(&self, request: Request<v1::IdentifyRequest>) -> Result<Response<v1::IdentifyReply>, Status> {

@@ -18,7 +18,7 @@ use sealane_state_machine::{
     history, letters, queries,
 };
 use sealane_types::{ClusterIncarnation, GroupId, MessageId};
-use sealane_wire::v1::{self, command::Op, command_reply::Result as Answer, evidence_server::Evidence};
+use sealane_wire::v1::{self, command::Op, evidence_server::Evidence};
 use std::sync::Arc;
 use tokio::sync::Mutex;
 use tonic::{Request, Response, Status};
@@ -102,18 +102,15 @@ impl EvidenceRpc {
                 replaces: key.as_ref().map_or_else(|| "none".into(), PublicKey::id),
                 ..new.clone()
             };
-            let committed = self.proposer.propose(GroupId::META, Op::MakeTraceKey(op));
-            match committed.await?.reply.result {
-                Some(Answer::TraceKey(made)) if made.seed == new.seed => {
-                    return Ok(v1::RotateTraceKeyReply {
-                        key: public(&made).map(|key| key.line()).unwrap_or_default(),
-                        before: key.map(|key| key.line()).unwrap_or_default(),
-                    });
-                }
-                // The local replica was stale, so retry against the key that is really active.
-                Some(Answer::TraceKey(in_force)) => before = Some(in_force),
-                _ => return Err(Status::internal("unexpected answer of the state machine")),
+            let in_force: v1::TraceKeyRecord = self.proposer.ask(GroupId::META, Op::MakeTraceKey(op)).await?;
+            if in_force.seed == new.seed {
+                return Ok(v1::RotateTraceKeyReply {
+                    key: public(&in_force).map(|key| key.line()).unwrap_or_default(),
+                    before: key.map(|key| key.line()).unwrap_or_default(),
+                });
             }
+            // The local replica was stale, so retry against the key that is really active.
+            before = Some(in_force);
         }
         Err(Status::aborted("others replace the key at the same time: see sealane trace keys"))
     }
@@ -132,10 +129,7 @@ impl EvidenceRpc {
         let op = Op::MakeTraceKey(self.new_key()?);
         let committed = meta.propose(op, Bytes::new()).await;
         let committed = committed.map_err(|e| Status::unavailable(e.to_string()))?;
-        match committed.reply.result {
-            Some(Answer::TraceKey(key)) => Ok(key),
-            _ => Err(Status::internal("unexpected answer of the state machine")),
-        }
+        Ok(committed.answer()?)
     }
 
     fn open(

@@ -10,11 +10,12 @@ mod relays;
 mod revoked;
 pub(crate) mod suppressions;
 
-use super::{caller::actor, queue::relay_version};
+use super::{caller::actor, queue::relay_version, refusal};
 use crate::{
     members::proposer::Proposer,
     policy_view::{PolicyRevision, PolicyView},
     queue::dispatch::Dispatch,
+    raft::UnexpectedAnswer,
 };
 use readers::{role, sets, shown};
 use sealane_policy::{
@@ -225,8 +226,8 @@ impl PolicyRpc {
                         return Ok(v1::PolicyApplyReply { warnings, ..reply });
                     }
                     Some(Answer::Refused(why)) if (why.revision_conflict && ours) || why.field == STALE_CHECK => {}
-                    Some(Answer::Refused(why)) => return Err(refusal(&why)),
-                    _ => return Err(Status::internal("unexpected answer of the state machine")),
+                    Some(Answer::Refused(why)) => return Err(refusal::of_policy(why)),
+                    _ => return Err(UnexpectedAnswer.into()),
                 }
             }
             if !matches!(timeout_at(until, view.changed()).await, Ok(Ok(()))) {
@@ -279,11 +280,6 @@ fn check_api_keys(
     let others = current.documents().filter(lists_api_keys).filter(stays);
     let new = documents.iter().filter(|d| lists_api_keys(d)).cloned();
     check_unique_api_keys(others.chain(new)).map_err(|e| Status::invalid_argument(e.to_string()))
-}
-
-fn refusal(why: &v1::Refused) -> Status {
-    let text = format!("{}: {}", why.field, why.reason);
-    if why.revision_conflict { Status::aborted(text) } else { Status::invalid_argument(text) }
 }
 
 /// Describes the differences between `documents` and the `old` documents that they replace.

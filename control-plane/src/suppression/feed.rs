@@ -147,10 +147,7 @@ impl Feeder {
                 change: Some(Change::Feed(v1::SuppressionFeed { shard: shard.id().0, entries: batch.to_vec() })),
                 actor: String::new(),
             });
-            let committed = self.proposer.propose(GroupId::META, op).await?;
-            let Some(Answer::Suppressions(done)) = committed.reply.result else {
-                bail!("unexpected answer of the state machine");
-            };
+            let done: v1::SuppressionsChanged = self.proposer.propose(GroupId::META, op).await?.answer()?;
             if done.dropped > 0 {
                 let dropped = &self.metrics.suppressions_dropped;
                 dropped.inc_by(u64::from(done.dropped));

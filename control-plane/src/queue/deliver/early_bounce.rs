@@ -140,14 +140,9 @@ impl ResultRecorder {
             let op = entry(v1::ResultsOp { id: Bytes::copy_from_slice(message.id.as_bytes()), epoch, results, dsn });
             let committed = group.propose(op, body).await;
             let committed = committed.map_err(|e| Status::unavailable(e.to_string()))?;
-            match committed.reply.result {
-                Some(Answer::Counted(c)) => ended |= c.effective > 0,
-                Some(Answer::Refused(r)) => {
-                    let why = format!("{}: {}", r.field, r.reason);
-                    return Err(Status::internal(why));
-                }
-                _ => return Err(Status::internal("unexpected answer of the state machine")),
-            }
+            let counted: v1::Counted =
+                committed.answer_or(|why| Status::internal(format!("{}: {}", why.field, why.reason)))?;
+            ended |= counted.effective > 0;
         }
         Ok(ended)
     }

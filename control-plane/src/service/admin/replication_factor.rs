@@ -1,7 +1,8 @@
 //! The `Admin.WantCopies` method, which raises the replication factor.
 use super::{AdminRpc, actor};
+use crate::service::refusal;
 use sealane_types::GroupId;
-use sealane_wire::v1::{self, command::Op, command_reply::Result as Answer};
+use sealane_wire::v1::{self, command::Op};
 use tonic::{Request, Response, Status};
 
 pub(super) async fn want(
@@ -11,10 +12,6 @@ pub(super) async fn want(
     let actor = actor(&request);
     let copies = request.into_inner().copies;
     let op = Op::WantCopies(v1::WantCopiesOp { copies, actor });
-    let committed = rpc.proposer.propose(GroupId::META, op).await?;
-    match committed.reply.result {
-        Some(Answer::Node(now)) => Ok(Response::new(v1::WantCopiesReply { replicas: now.replicas, wanted: copies })),
-        Some(Answer::Refused(r)) => Err(Status::failed_precondition(format!("{}: {}", r.field, r.reason))),
-        _ => Err(Status::internal("unexpected answer of the state machine")),
-    }
+    let now: v1::NodeAllocated = rpc.proposer.ask_or(GroupId::META, op, refusal::failed_precondition).await?;
+    Ok(Response::new(v1::WantCopiesReply { replicas: now.replicas, wanted: copies }))
 }

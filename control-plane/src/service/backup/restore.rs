@@ -3,10 +3,10 @@
 //!
 //! Frames are committed one at a time, so the state machine's check of their order cannot race.
 //! HTTP/2 flow control bounds the frames that are waiting.
-use super::{BackupRpc, elsewhere, other_leader, refusal};
+use super::{BackupRpc, elsewhere, other_leader};
 use crate::{
-    raft::{Group, Groups, ProposeError},
-    service::admin::storage,
+    raft::{Group, Groups, ProposeError, UnexpectedAnswer},
+    service::{admin::storage, refusal},
 };
 use bytes::Bytes;
 use sealane_runtime::{blocking, clock::Clock};
@@ -181,13 +181,12 @@ impl Restore {
             return Err(Status::resource_exhausted("the volume is nearly full"));
         }
         match timeout(COMMIT_TIMEOUT, self.group.propose(op, body)).await {
-            Ok(Ok(committed)) => match committed.reply.result {
-                Some(Answer::Restore(record)) => Ok(Reply::Record(*record)),
+            Ok(Ok(committed)) => match committed.answer_or(refusal::failed_precondition)? {
+                Answer::Restore(record) => Ok(Reply::Record(*record)),
                 // `Aborted` means that the message's relay aborted it in this cluster. The chunk is
                 // stored all the same, and the message decides later whether the abort stands.
-                Some(Answer::Chunk(_) | Answer::Aborted(_)) => Ok(Reply::Chunk(v1::ChunkStored {})),
-                Some(Answer::Refused(r)) => Err(refusal(&r)),
-                _ => Err(Status::internal("unexpected answer of the state machine")),
+                Answer::Chunk(_) | Answer::Aborted(_) => Ok(Reply::Chunk(v1::ChunkStored {})),
+                _ => Err(UnexpectedAnswer.into()),
             },
             Ok(Err(ProposeError::NotLeader { leader })) => redirect(leader),
             Ok(Err(e @ ProposeError::TooLong(..))) => Err(Status::invalid_argument(e.to_string())),

@@ -1,9 +1,9 @@
 //! The `Acme` gRPC service, through which relays share one certificate. Only `sync` returns keys.
-use crate::{members::proposer::Proposer, service::backup::refusal};
+use crate::{members::proposer::Proposer, service::refusal};
 use sealane_runtime::{blocking, identity::WorkloadId};
 use sealane_state_machine::cluster::acme;
 use sealane_types::GroupId;
-use sealane_wire::v1::{self, acme_op::Change, acme_server::Acme, command::Op, command_reply::Result as Answer};
+use sealane_wire::v1::{self, acme_op::Change, acme_server::Acme, command::Op};
 use tonic::{Request, Response, Status};
 
 /// The implementation of the `Acme` service.
@@ -28,11 +28,7 @@ impl AcmeRpc {
             actor: caller.map(ToString::to_string).unwrap_or_default(),
             change: Some(change(request.into_inner())),
         }));
-        match self.proposer.propose(GroupId::META, op).await?.reply.result {
-            Some(Answer::Acme(record)) => Ok(*record),
-            Some(Answer::Refused(why)) => Err(refusal(&why)),
-            _ => Err(Status::internal("unexpected answer of the state machine")),
-        }
+        self.proposer.ask_or(GroupId::META, op, refusal::failed_precondition).await
     }
 }
 

@@ -3,9 +3,7 @@ use crate::{config::EncryptionConfig, members::proposer::Proposer, service::call
 use sealane_runtime::blocking;
 use sealane_store::Store;
 use sealane_types::GroupId;
-use sealane_wire::v1::{
-    self, command::Op, command_reply::Result as Answer, encryption_server::Encryption, volume_encryption::State,
-};
+use sealane_wire::v1::{self, command::Op, encryption_server::Encryption, volume_encryption::State};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
@@ -41,10 +39,8 @@ impl EncryptionRpc {
 
     async fn audit(&self, actor: String, detail: String) -> Result<(), Status> {
         let op = Op::Audit(v1::AuditOp { actor, action: "encryption.rotate".to_owned(), detail });
-        match self.proposer.propose(GroupId::META, op).await?.reply.result {
-            Some(Answer::Audited(_)) => Ok(()),
-            _ => Err(Status::internal("unexpected answer of the state machine")),
-        }
+        let v1::Audited {} = self.proposer.ask(GroupId::META, op).await?;
+        Ok(())
     }
 }
 

@@ -13,9 +13,7 @@ use guards::Refusal;
 use sealane_runtime::{grpc::Peer, revocations::Revocations};
 use sealane_state_machine::cluster::revocations::changed;
 use sealane_types::GroupId;
-use sealane_wire::v1::{
-    self, change_revocations_op::Change, command::Op, command_reply::Result as Answer, pki_server::Pki as PkiService,
-};
+use sealane_wire::v1::{self, change_revocations_op::Change, command::Op, pki_server::Pki as PkiService};
 use std::{sync::Arc, time::Duration};
 use survey::Survey;
 use tonic::{Request, Response, Status};
@@ -63,16 +61,13 @@ impl PkiRpc {
             expected_revision: revokes_nodes.then_some(before.revision),
         });
         let committed = self.proposer.propose(GroupId::META, op).await?;
-        match committed.reply.result {
-            Some(Answer::Counted(counted)) if counted.effective == 0 => {}
-            Some(Answer::Counted(_)) => {
-                // Wait, so that the caller's next request to this node sees the change.
-                let mut lists = self.revocations().subscribe();
-                let in_force = lists.wait_for(|list| list.revision >= committed.index);
-                let _is_late = tokio::time::timeout(APPLY_TIMEOUT, in_force).await.is_err();
-            }
-            Some(Answer::Refused(r)) => return Err(Status::failed_precondition(r.reason)),
-            _ => return Err(Status::internal("unexpected answer of the state machine")),
+        let index = committed.index;
+        let counted: v1::Counted = committed.answer_or(|why| Status::failed_precondition(why.reason))?;
+        if counted.effective > 0 {
+            // Wait, so that the caller's next request to this node sees the change.
+            let mut lists = self.revocations().subscribe();
+            let in_force = lists.wait_for(|list| list.revision >= index);
+            let _is_late = tokio::time::timeout(APPLY_TIMEOUT, in_force).await.is_err();
         }
         Ok(after)
     }

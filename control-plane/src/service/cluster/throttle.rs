@@ -1,9 +1,9 @@
 //! The `Throttle` gRPC service, which tells relays how long their SMTP clients must wait.
-use crate::{members::proposer::Proposer, raft::Groups};
+use crate::{members::proposer::Proposer, raft::Groups, service::refusal};
 use sealane_runtime::blocking;
 use sealane_state_machine::queries;
 use sealane_types::GroupId;
-use sealane_wire::v1::{self, command::Op, command_reply::Result as Answer, throttle_server::Throttle};
+use sealane_wire::v1::{self, command::Op, throttle_server::Throttle};
 use std::sync::Arc;
 use tonic::{Request, Response, Status};
 
@@ -34,13 +34,8 @@ impl Throttle for ThrottleRpc {
         let mut decided = Vec::new();
         if !questions.is_empty() {
             let op = Op::Throttle(v1::ThrottleRequest { questions });
-            decided = match self.proposer.propose(GroupId::META, op).await?.reply.result {
-                Some(Answer::Throttle(reply)) => reply.wait_ms,
-                Some(Answer::Refused(why)) => {
-                    return Err(Status::invalid_argument(format!("{}: {}", why.field, why.reason)));
-                }
-                _ => return Err(Status::internal("unexpected answer of the state machine")),
-            };
+            let reply: v1::ThrottleReply = self.proposer.ask_or(GroupId::META, op, refusal::invalid_argument).await?;
+            decided = reply.wait_ms;
         }
         let mut decided = decided.into_iter();
         let wait_ms: Option<Vec<u64>> = known.into_iter().map(|k| k.or_else(|| decided.next())).collect();

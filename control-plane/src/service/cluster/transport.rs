@@ -2,7 +2,7 @@
 //! reports, TLS refusals and warm-up counts.
 use crate::{
     caller_view::CallerView, members::proposer::Proposer, policy_view::PolicyView, queue::dispatch::Dispatch,
-    raft::Groups, relay_reports::RelayReports,
+    raft::Groups, relay_reports::RelayReports, service::refusal,
 };
 use sealane_runtime::{blocking, identity::WorkloadId};
 use sealane_state_machine::queries;
@@ -43,11 +43,7 @@ impl TransportRpc {
     }
 
     async fn decide(&self, op: Op) -> Result<Answer, Status> {
-        match self.proposer.propose(GroupId::META, op).await?.reply.result {
-            Some(Answer::Refused(why)) => Err(Status::invalid_argument(format!("{}: {}", why.field, why.reason))),
-            Some(answer) => Ok(answer),
-            None => Err(Status::internal("unexpected answer of the state machine")),
-        }
+        self.proposer.ask_or(GroupId::META, op, refusal::invalid_argument).await
     }
 }
 
@@ -71,10 +67,8 @@ impl Transport for TransportRpc {
     ) -> Result<Response<v1::PutStsPolicyReply>, Status> {
         let request = request.into_inner();
         let op = Op::StsPolicy(v1::StsPolicyOp { domain: domain(&request.domain)?, policy: request.policy });
-        match self.decide(op).await? {
-            Answer::StsPolicy(v1::StsPolicyKept { kept }) => Ok(Response::new(v1::PutStsPolicyReply { kept })),
-            _ => Err(Status::internal("unexpected answer of the state machine")),
-        }
+        let v1::StsPolicyKept { kept } = self.proposer.ask_or(GroupId::META, op, refusal::invalid_argument).await?;
+        Ok(Response::new(v1::PutStsPolicyReply { kept }))
     }
 
     async fn count_tls_sessions(
@@ -106,10 +100,7 @@ impl Transport for TransportRpc {
             return Ok(Response::new(v1::TakeTlsReportReply::default()));
         }
         let op = Op::TakeReport(v1::TakeReportOp { message_id: request.into_inner().message_id, kind: kind.into() });
-        match self.decide(op).await? {
-            Answer::TakenReport(reply) => Ok(Response::new(reply)),
-            _ => Err(Status::internal("unexpected answer of the state machine")),
-        }
+        self.proposer.ask_or(GroupId::META, op, refusal::invalid_argument).await.map(Response::new)
     }
 
     async fn finish_tls_report(
@@ -202,13 +193,9 @@ impl Transport for TransportRpc {
         if full.map_err(|e| Status::internal(format!("state unreadable: {e}")))? {
             return Ok(Response::new(v1::CountWarmUpReply::default()));
         }
-        match self.decide(Op::CountWarmUp(asked)).await? {
-            Answer::Counted(c) => {
-                let counted = c.effective > 0;
-                Ok(Response::new(v1::CountWarmUpReply { counted }))
-            }
-            _ => Err(Status::internal("unexpected answer of the state machine")),
-        }
+        let op = Op::CountWarmUp(asked);
+        let counted: v1::Counted = self.proposer.ask_or(GroupId::META, op, refusal::invalid_argument).await?;
+        Ok(Response::new(v1::CountWarmUpReply { counted: counted.effective > 0 }))
     }
 
     async fn list_warm_ups(

@@ -1,6 +1,12 @@
 //! The `Certified` gRPC service, through which relays drive certified deliveries and administrators
 //! fetch their proofs.
-use crate::{evidence::files, letters::Letters, members::proposer::Proposer, raft::Groups, service::CONFIRM_TIMEOUT};
+use crate::{
+    evidence::files,
+    letters::Letters,
+    members::proposer::Proposer,
+    raft::Groups,
+    service::{CONFIRM_TIMEOUT, refusal},
+};
 use sealane_evidence::{
     PublicKey,
     certified::{Logged, Offer, Proof, Secret, tx},
@@ -13,9 +19,7 @@ use sealane_state_machine::{
     letters::{certified, pickup},
 };
 use sealane_types::{GroupId, MessageId, ShardId};
-use sealane_wire::v1::{
-    self, certified_record::State, certified_server::Certified, command::Op, command_reply::Result as Answer,
-};
+use sealane_wire::v1::{self, certified_record::State, certified_server::Certified, command::Op};
 use std::{sync::Arc, time::Duration};
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};
@@ -140,15 +144,7 @@ pub(crate) async fn withdraw(
 async fn commit(proposer: &Proposer, op: Op) -> Result<v1::CertifiedRecord, Status> {
     // Each step enters the evidence log with its time.
     proposer.groups.clock().confirmed_ms()?;
-    let committed = proposer.propose(GroupId::META, op).await?;
-    match committed.reply.result {
-        Some(Answer::Certified(record)) => Ok(*record),
-        Some(Answer::Refused(r)) => {
-            let why = format!("{}: {}", r.field, r.reason);
-            Err(Status::failed_precondition(why))
-        }
-        _ => Err(Status::internal("unexpected answer of the state machine")),
-    }
+    proposer.ask_or(GroupId::META, op, refusal::failed_precondition).await
 }
 
 impl CertifiedRpc {

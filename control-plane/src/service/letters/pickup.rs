@@ -10,8 +10,8 @@ use sealane_types::{GroupId, MessageId};
 use sealane_wire::{
     message_id,
     v1::{
-        self, PickupAction, PickupVerdict, command::Op, command_reply::Result as Answer, pickup_content::Frame,
-        pickup_op::Step, pickup_server::Pickup, recipient_record::State,
+        self, PickupAction, PickupVerdict, command::Op, pickup_content::Frame, pickup_op::Step, pickup_server::Pickup,
+        recipient_record::State,
     },
 };
 use std::{pin::Pin, sync::Arc};
@@ -46,11 +46,7 @@ impl PickupRpc {
     }
 
     async fn commit(&self, op: v1::PickupOp) -> Result<v1::PickupReply, Status> {
-        let op = Op::Pickup(Box::new(op));
-        match self.proposer.propose(GroupId::META, op).await?.reply.result {
-            Some(Answer::Pickup(reply)) => Ok(*reply),
-            _ => Err(Status::internal("unexpected answer of the state machine")),
-        }
+        self.proposer.ask(GroupId::META, Op::Pickup(Box::new(op))).await
     }
 }
 

@@ -5,8 +5,7 @@ use sealane_runtime::blocking;
 use sealane_state_machine::{TableError, policy::learnt_keys};
 use sealane_types::GroupId;
 use sealane_wire::v1::{
-    self, LearntKey, command::Op, command_reply::Result as Answer, learnt_key::State, learnt_key_op::Change,
-    learnt_keys_server::LearntKeys,
+    self, LearntKey, command::Op, learnt_key::State, learnt_key_op::Change, learnt_keys_server::LearntKeys,
 };
 use std::time::Duration;
 use tokio::time::timeout;
@@ -49,10 +48,8 @@ impl LearntKeysRpc {
 
     async fn change(&self, change: Change, actor: String) -> Result<u32, Status> {
         let op = Op::LearntKey(Box::new(v1::LearntKeyOp { change: Some(change), actor }));
-        match Box::pin(self.proposer.propose(GroupId::META, op)).await?.reply.result {
-            Some(Answer::Counted(counted)) => Ok(counted.effective),
-            _ => Err(Status::internal("unexpected answer of the state machine")),
-        }
+        let counted: v1::Counted = Box::pin(self.proposer.ask(GroupId::META, op)).await?;
+        Ok(counted.effective)
     }
 
     /// Removes the entries of an address for `message forget`, and returns their number.

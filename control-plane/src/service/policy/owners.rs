@@ -1,6 +1,7 @@
 //! The owners of policy documents: reading and recording them, and refusing the changes that the
 //! operator would undo. `sealane_state_machine::policy::owners` has the rules.
-use super::{PolicyRpc, refusal};
+use super::PolicyRpc;
+use crate::{raft::UnexpectedAnswer, service::refusal};
 use sealane_policy::document_key;
 use sealane_runtime::{
     blocking,
@@ -37,10 +38,9 @@ impl PolicyRpc {
             return Ok(stored.revision);
         };
         let op = Op::SetPolicyOwners(op);
-        match self.proposer.propose(GroupId::META, op).await?.reply.result {
-            Some(Answer::PolicyOwnersRevision(revision)) => Ok(revision),
-            Some(Answer::Refused(why)) => Err(refusal(&why)),
-            _ => Err(Status::internal("unexpected answer of the state machine")),
+        match self.proposer.ask_or(GroupId::META, op, refusal::of_policy).await? {
+            Answer::PolicyOwnersRevision(revision) => Ok(revision),
+            _ => Err(UnexpectedAnswer.into()),
         }
     }
 

@@ -22,8 +22,8 @@ use sealane_types::{GroupId, MessageId, displayable};
 use sealane_wire::{
     message_id,
     v1::{
-        self, Suppression, command::Op, command_reply::Result as Answer, event::Kind, suppression::Reason,
-        suppression_op::Change, suppressions_server::Suppressions,
+        self, Suppression, command::Op, event::Kind, suppression::Reason, suppression_op::Change,
+        suppressions_server::Suppressions,
     },
 };
 use std::{sync::Arc, time::Duration};
@@ -123,11 +123,10 @@ impl SuppressionsRpc {
         let change = Some(change(v1::SuppressionEntries { entries }));
         let op = Op::Suppression(v1::SuppressionOp { change, actor });
         let committed = Box::pin(self.proposer.propose(GroupId::META, op)).await?;
-        let Some(Answer::Suppressions(done)) = committed.reply.result else {
-            return Err(Status::internal("unexpected answer of the state machine"));
-        };
+        let index = committed.index;
+        let done = committed.answer()?;
         let deadline = Instant::now() + APPLY_TIMEOUT;
-        while self.groups.meta().view().applied < committed.index && Instant::now() < deadline {
+        while self.groups.meta().view().applied < index && Instant::now() < deadline {
             sleep(APPLY_POLL).await;
         }
         Ok(done)
@@ -138,10 +137,7 @@ impl SuppressionsRpc {
             return Err(Status::invalid_argument("the event is too large"));
         }
         let op = Op::RecordEvent(v1::RecordEventOp { event: Some(event) });
-        let committed = Box::pin(self.proposer.propose(id.shard().group(), op)).await?;
-        let Some(Answer::Counted(counted)) = committed.reply.result else {
-            return Err(Status::internal("unexpected answer of the state machine"));
-        };
+        let counted: v1::Counted = Box::pin(self.proposer.ask(id.shard().group(), op)).await?;
         let is_new = counted.effective > 0;
         Ok(Response::new(v1::EventRecorded { is_new }))
     }

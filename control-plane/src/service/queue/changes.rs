@@ -3,7 +3,10 @@ use super::{filter::is_open, messages::id, target::Target};
 use crate::{
     caller_view::CallerView,
     raft::Group,
-    service::admin::{AdminRpc, storage},
+    service::{
+        admin::{AdminRpc, storage},
+        refusal,
+    },
 };
 use bytes::Bytes;
 use sealane_cluster_admin::access;
@@ -75,18 +78,10 @@ impl AdminRpc {
                 // A caller with limits may be the sender of the message.
                 hold.ends_quarantine = r.ends_quarantine && !view.scope.is_limited();
             }
-            let committed = self.proposer.propose(group, op).await?;
+            let counted: v1::Counted = self.proposer.ask_or(group, op, refusal::failed_precondition).await?;
             // Each message that changed, with the epoch of a lease for whose end the change waits.
-            let changed: BTreeMap<MessageId, u64> = match committed.reply.result {
-                Some(Answer::Counted(c)) => {
-                    c.accepted.iter().filter_map(|l| Some((MessageId::from_slice(&l.id).ok()?, l.epoch))).collect()
-                }
-                Some(Answer::Refused(r)) => {
-                    let why = format!("{}: {}", r.field, r.reason);
-                    return Err(Status::failed_precondition(why));
-                }
-                _ => return Err(Status::internal("unexpected answer of the state machine")),
-            };
+            let changed: BTreeMap<MessageId, u64> =
+                counted.accepted.iter().filter_map(|l| Some((MessageId::from_slice(&l.id).ok()?, l.epoch))).collect();
             match r.action() {
                 Action::Hold => self.tell_holds(&ids, target, LetterStepKind::Held).await?,
                 Action::Release => self.tell_holds(&ids, target, LetterStepKind::Released).await?,
@@ -198,12 +193,9 @@ impl AdminRpc {
             reason: sealane_types::sanitize(reason.as_bytes(), MAX_REASON_BYTES),
             actor,
         });
-        let committed = self.proposer.propose(GroupId::META, op).await?;
-        match committed.reply.result {
-            Some(Answer::Destinations(d)) => Ok(v1::HoldDestinationReply { changed: d.names }),
-            Some(Answer::Refused(r)) => Err(Status::failed_precondition(format!("{}: {}", r.field, r.reason))),
-            _ => Err(Status::internal("unexpected answer of the state machine")),
-        }
+        let changed: v1::DestinationsChanged =
+            self.proposer.ask_or(GroupId::META, op, refusal::failed_precondition).await?;
+        Ok(v1::HoldDestinationReply { changed: changed.names })
     }
 }
 

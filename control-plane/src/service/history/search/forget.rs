@@ -13,7 +13,7 @@ mod records;
 use super::{invalid, unreadable};
 use crate::{
     members::proposer::Proposer,
-    raft::{Committed, Group, ProposeError},
+    raft::{Group, ProposeError},
     service::{backup::restore::check_finished, evidence::check_complete},
 };
 use bytes::Bytes;
@@ -23,7 +23,7 @@ use sealane_state_machine::{TableError, history::forget::Granularity};
 use sealane_types::subject_text;
 use sealane_wire::{
     gates,
-    v1::{self, command::Op, command_reply::Result as Answer},
+    v1::{self, command::Op},
 };
 use std::time::Duration;
 use tokio::time::timeout;
@@ -94,13 +94,6 @@ fn require_redaction() -> Op {
     Op::RecordClusterVersion(v1::RecordClusterVersionOp { version })
 }
 
-fn counted(committed: Committed) -> Result<v1::Counted, Status> {
-    match committed.reply.result {
-        Some(Answer::Counted(done)) => Ok(done),
-        _ => Err(Status::internal("unexpected answer of the state machine")),
-    }
-}
-
 impl Forgetting {
     /// Fails unless this replica has all that the shard has committed. One that lags could miss
     /// records, and would still report success.
@@ -131,7 +124,7 @@ impl Forgetting {
     async fn commit(&self, op: Op) -> Result<v1::Counted, Status> {
         let proposal = Box::pin(self.shard.propose(op, Bytes::new()));
         match timeout(QUORUM_TIMEOUT, proposal).await {
-            Ok(Ok(committed)) => counted(committed),
+            Ok(Ok(committed)) => Ok(committed.answer()?),
             Ok(Err(ProposeError::Older(why))) => Err(Status::failed_precondition(why)),
             Ok(Err(error)) => Err(Status::unavailable(error.to_string())),
             Err(_) => Err(Status::unavailable("the shard has no quorum")),

@@ -1,6 +1,6 @@
 //! Removes an address from a part of the certified records and pick-up links of a shard's messages.
 //! The clients that were refused for their TLS belong to no shard, so the first one takes them too.
-use super::{ENOUGH_ROWS, Forgetting, GROUP_ZERO, QUORUM_TIMEOUT, counted, require_redaction};
+use super::{ENOUGH_ROWS, Forgetting, GROUP_ZERO, QUORUM_TIMEOUT, require_redaction};
 use bytes::Bytes;
 use sealane_state_machine::{
     TableError,
@@ -131,6 +131,6 @@ async fn remove(task: &Forgetting, rows: v1::ForgetInGroupZero, count: u64) -> R
         return Ok(count);
     }
     let op = Op::ForgetRecords(v1::ForgetRecordsOp { group_zero: Some(rows), ..task.command() });
-    let committed = Box::pin(task.proposer.propose(GroupId::META, op)).await?;
-    Ok(counted(committed)?.effective.into())
+    let counted: v1::Counted = Box::pin(task.proposer.ask(GroupId::META, op)).await?;
+    Ok(counted.effective.into())
 }
