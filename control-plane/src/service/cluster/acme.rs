@@ -15,8 +15,7 @@ pub(crate) struct AcmeRpc {
 impl AcmeRpc {
     /// Reads the record from the local replica, which may lag.
     fn stored(&self) -> Result<v1::AcmeRecord, Status> {
-        let group = self.proposer.groups.group(GroupId::META);
-        let group = group.ok_or_else(|| Status::unavailable("this node has no cluster yet"))?;
+        let group = self.proposer.groups.meta();
         blocking::in_place(|| acme::stored(&group.store().reader()))
             .map_err(|e| Status::internal(format!("state unreadable: {e}")))
     }

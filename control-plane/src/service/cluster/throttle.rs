@@ -18,8 +18,7 @@ pub(crate) struct ThrottleRpc {
 impl Throttle for ThrottleRpc {
     async fn ask(&self, request: Request<v1::ThrottleRequest>) -> Result<Response<v1::ThrottleReply>, Status> {
         let asked = request.into_inner().questions;
-        let group = self.groups.group(GroupId::META);
-        let group = group.ok_or_else(|| Status::unavailable("this node has no cluster yet"))?;
+        let group = self.groups.meta();
         let now = self.groups.clock().wall_ms();
         // Answer from the local replica where no state changes, so that a flood of refused clients
         // causes no log writes.

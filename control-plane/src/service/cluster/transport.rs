@@ -54,8 +54,7 @@ impl Transport for TransportRpc {
         request: Request<v1::GetStsPolicyRequest>,
     ) -> Result<Response<v1::GetStsPolicyReply>, Status> {
         let domain = domain(&request.into_inner().domain)?;
-        let group = self.groups.group(GroupId::META);
-        let group = group.ok_or_else(|| Status::unavailable("this node has no cluster yet"))?;
+        let group = self.groups.meta();
         let policy = blocking::in_place(|| queries::sts_policy(&group.store().reader(), &domain))
             .map_err(|e| Status::internal(format!("state unreadable: {e}")))?;
         Ok(Response::new(v1::GetStsPolicyReply { policy }))
@@ -90,8 +89,7 @@ impl Transport for TransportRpc {
         &self,
         request: Request<v1::TakeTlsReportRequest>,
     ) -> Result<Response<v1::TakeTlsReportReply>, Status> {
-        let group = self.groups.group(GroupId::META);
-        let group = group.ok_or_else(|| Status::unavailable("this node has no cluster yet"))?;
+        let group = self.groups.meta();
         let now = self.groups.clock().wall_ms();
         let kind = request.get_ref().kind();
         // Check the local replica first. Usually no report is due, and nothing needs to be written.
@@ -135,8 +133,7 @@ impl Transport for TransportRpc {
         request: Request<v1::ListTlsReportsRequest>,
     ) -> Result<Response<v1::ListTlsReportsReply>, Status> {
         let domain = request.into_inner().domain;
-        let group = self.groups.group(GroupId::META);
-        let group = group.ok_or_else(|| Status::unavailable("this node has no cluster yet"))?;
+        let group = self.groups.meta();
         let read = move || queries::received_tls_reports(&group.store().reader(), &domain);
         let reports = blocking::in_place(read).map_err(|e| Status::internal(format!("state unreadable: {e}")))?;
         Ok(Response::new(v1::ListTlsReportsReply { reports }))
@@ -147,8 +144,7 @@ impl Transport for TransportRpc {
         request: Request<v1::ListDmarcReportsRequest>,
     ) -> Result<Response<v1::ListDmarcReportsReply>, Status> {
         let scope = CallerView::of(&request)?.scope;
-        let group = self.groups.group(GroupId::META);
-        let group = group.ok_or_else(|| Status::unavailable("this node has no cluster yet"))?;
+        let group = self.groups.meta();
         let now = self.groups.clock().wall_ms();
         let read = || {
             let is_visible = |domain: &str| scope.covers_domain(domain);
@@ -171,8 +167,7 @@ impl Transport for TransportRpc {
         &self,
         _request: Request<v1::ListTlsRefusalsRequest>,
     ) -> Result<Response<v1::ListTlsRefusalsReply>, Status> {
-        let group = self.groups.group(GroupId::META);
-        let group = group.ok_or_else(|| Status::unavailable("this node has no cluster yet"))?;
+        let group = self.groups.meta();
         let now = self.groups.clock().wall_ms();
         let read = || queries::tls_refusals(&group.store().reader(), now);
         let clients = blocking::in_place(read).map_err(|e| Status::internal(format!("state unreadable: {e}")))?;
@@ -185,8 +180,7 @@ impl Transport for TransportRpc {
     ) -> Result<Response<v1::CountWarmUpReply>, Status> {
         let mut asked = request.into_inner();
         asked.destination = domain(&asked.destination)?;
-        let group = self.groups.group(GroupId::META);
-        let group = group.ok_or_else(|| Status::unavailable("this node has no cluster yet"))?;
+        let group = self.groups.meta();
         // Avoid a write if the limit is already reached. If the local replica lags, the state
         // machine still enforces it.
         let full = blocking::in_place(|| queries::warm_up_is_full(&group.store().reader(), &asked));
@@ -203,8 +197,7 @@ impl Transport for TransportRpc {
         request: Request<v1::ListWarmUpsRequest>,
     ) -> Result<Response<v1::ListWarmUpsReply>, Status> {
         let domain = domain(&request.into_inner().destination)?;
-        let group = self.groups.group(GroupId::META);
-        let group = group.ok_or_else(|| Status::unavailable("this node has no cluster yet"))?;
+        let group = self.groups.meta();
         let now = self.groups.clock().wall_ms();
         let read = || queries::warm_ups(&group.store().reader(), &domain, now);
         let warm_ups = blocking::in_place(read).map_err(|e| Status::internal(format!("state unreadable: {e}")))?;

@@ -19,8 +19,7 @@ impl PolicyRpc {
     }
 
     fn stored_owners(&self) -> Result<v1::PolicyOwners, Status> {
-        let group = self.proposer.groups.group(GroupId::META);
-        let group = group.ok_or_else(|| Status::unavailable("group 0 is not running"))?;
+        let group = self.proposer.groups.meta();
         blocking::in_place(|| owners::stored(&group.store().reader())).map_err(|e| Status::internal(e.to_string()))
     }
 
