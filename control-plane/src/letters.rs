@@ -16,9 +16,7 @@ pub(crate) use sealane_state_machine::letters::add_to_history;
 use crate::members::proposer::Proposer;
 use bytes::Bytes;
 use sealane_evidence::{certified::Offer, sha256};
-use sealane_runtime::blocking;
 use sealane_state_machine::{
-    TableError,
     letters::{self, certified, pickup},
     queries::{self, StoredMessage},
 };
@@ -47,10 +45,6 @@ pub(crate) struct Letters<'a> {
     id: MessageId,
 }
 
-fn unreadable(e: TableError) -> Status {
-    Status::internal(format!("state unreadable: {e}"))
-}
-
 /// Whether the recipient with this index gets an offer in place of the message.
 pub(crate) fn is_certified(m: &StoredMessage, recipient: u32) -> bool {
     let envelope = m.record.envelope.as_ref();
@@ -73,11 +67,10 @@ impl<'a> Letters<'a> {
 
     /// Reads letters from this node's replica of group 0, which may lag.
     pub(crate) fn read(self, recipients: &[u32]) -> Result<LetterMap, Status> {
-        let meta = self.proposer.groups.meta().store().reader();
-        blocking::in_place(|| {
+        self.proposer.groups.meta().read(|meta| {
             let mut found = LetterMap::new();
             for &n in recipients {
-                let letter = letters::find(&meta, self.id, n).map_err(unreadable)?;
+                let letter = letters::find(meta, self.id, n)?;
                 found.extend(letter.map(|letter| (n, letter)));
             }
             Ok(found)
@@ -142,8 +135,7 @@ impl<'a> Letters<'a> {
 
     /// Whether all mail for the domain of `mailbox` is held.
     pub(crate) fn is_destination_held(self, mailbox: &str) -> Result<bool, Status> {
-        let meta = self.proposer.groups.meta().store().reader();
-        blocking::in_place(|| queries::is_held(&meta, &domain_of(mailbox))).map_err(unreadable)
+        self.proposer.groups.meta().read(|meta| queries::is_held(meta, &domain_of(mailbox)))
     }
 
     /// Reads the message, if it is queued and this node has a replica of its shard.
@@ -153,8 +145,7 @@ impl<'a> Letters<'a> {
         let Some(group) = groups.group(shard).filter(|_| groups.holds(shard)) else {
             return Ok(None);
         };
-        let found = blocking::in_place(|| queries::message(&group.store().reader(), self.id));
-        found.map_err(unreadable)
+        group.read(|tables| queries::message(tables, self.id))
     }
 
     /// Returns the step that says whether a recipient or its destination is held.
@@ -201,9 +192,8 @@ impl<'a> Letters<'a> {
     /// Before an acceptance, records a hold that the letter does not show: that of a destination, one
     /// after the deaths of relays, or one whose command was interrupted.
     pub(crate) async fn note_hold(self, recipient: u32) -> Result<(), Status> {
-        let found =
-            blocking::in_place(|| certified::find(&self.proposer.groups.meta().store().reader(), self.id, recipient));
-        let record = found.map_err(unreadable)?.unwrap_or_default();
+        let found = self.proposer.groups.meta().read(|meta| certified::find(meta, self.id, recipient))?;
+        let record = found.unwrap_or_default();
         if !self.are_stored() || !certified::is_open(&record) || record.to_letter().is_held {
             return Ok(());
         }
@@ -259,8 +249,7 @@ impl<'a> Letters<'a> {
         };
         let groups = &self.proposer.groups;
         let now_ms = groups.clock().wall_ms();
-        let found = blocking::in_place(|| pickup::preview(&groups.meta().store().reader(), &look, now_ms));
-        Ok(found.map_err(unreadable)?.unwrap_or_default())
+        Ok(groups.meta().read(|meta| pickup::preview(meta, &look, now_ms))?.unwrap_or_default())
     }
 }
 

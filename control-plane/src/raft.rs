@@ -6,8 +6,8 @@
 //!                                    Network ── gRPC Raft service ── Transport ──► openraft of the peer
 //! ```
 //!
-//! Entry points: [`Groups`] (all groups of this node) and [`Group::propose`]. On-disk and wire
-//! formats are ours (`codec`), never serialized openraft types.
+//! Entry points: [`Groups`] (all groups of this node), [`Group::propose`] and `Group::read`. On-disk
+//! and wire formats are ours (`codec`), never serialized openraft types.
 //!
 //! It may import no other folder of this crate.
 
@@ -26,6 +26,7 @@ mod log_store;
 mod metronome;
 mod network;
 mod purge;
+mod read;
 mod replica_sync;
 mod retention;
 mod state_machine;
@@ -42,6 +43,7 @@ pub(crate) use checked_peers::CheckedPeers;
 pub(crate) use disk_space::FreeSpace;
 pub use groups::{Committed, Group, Groups, GroupsConfig, ProposeError};
 pub(crate) use network::MAX_MESSAGE;
+pub(crate) use read::{unreadable, unreadable_as};
 pub use state_machine::{EffectBatch, Missed};
 pub use transport::RaftTransport;
 pub use view::GroupView;

@@ -5,7 +5,7 @@
 //! changed records once a second, and a search reads those that it needs and that are still pending.
 //!
 //! It may import `raft` and no other folder of this crate.
-use crate::raft::{Group, Groups};
+use crate::raft::{Group, Groups, unreadable};
 use sealane_runtime::blocking;
 use sealane_search::{Page, Query, ShardIndex, View};
 use sealane_state_machine::{Effect, TableError, queries};
@@ -115,7 +115,7 @@ impl SearchIndexes {
         });
         let page = searched.await;
         let page = page.map_err(|e| Status::internal(e.to_string()))?;
-        page.map_err(|e| Status::internal(format!("state unreadable: {e}")))
+        page.map_err(unreadable)
     }
 
     /// Keeps the indexes up to date, until `stop`.

@@ -10,7 +10,7 @@ use crate::{
     members::{proposer::Proposer, reachability::Reachability},
     policy_view::PolicyView,
     queue::{deliver::ResultRecorder, dispatch::Dispatch},
-    raft::{Group, Groups},
+    raft::{Group, Groups, unreadable},
     registry::Registry,
 };
 use sealane_cluster_admin::OtherNodes;
@@ -42,10 +42,6 @@ pub(crate) struct AdminRpc {
     pub(crate) reachability: Arc<Reachability>,
     pub(crate) store: Arc<Store>,
     pub(crate) key_file: Option<PathBuf>,
-}
-
-pub(super) fn storage(e: impl std::fmt::Display) -> Status {
-    Status::internal(format!("state unreadable: {e}"))
 }
 
 impl AdminRpc {
@@ -83,8 +79,8 @@ impl AdminRpc {
         };
         if group.id() != GroupId::META && !scope.is_limited() {
             let reader = group.store().reader();
-            s.waiting = queries::count(&reader).map_err(storage)?;
-            let oldest = queries::oldest(&reader, None).map_err(storage)?;
+            s.waiting = queries::count(&reader).map_err(unreadable)?;
+            let oldest = queries::oldest(&reader, None).map_err(unreadable)?;
             let now = self.groups.clock().wall_ms();
             s.oldest_age_ms = oldest.map_or(0, |id| now.saturating_sub(id.time_ms()));
         }
@@ -143,7 +139,7 @@ impl AdminService for AdminRpc {
             now_ms: sealane_runtime::world::now_ms(),
             volume_full: self.groups.is_full(),
             wanted_replicas: registry.wanted_replicas(),
-            restore_state: restore.map_err(storage)?.unwrap_or_default().state,
+            restore_state: restore.map_err(unreadable)?.unwrap_or_default().state,
             volume_key_fingerprint,
             volume_key_problem,
             identity_expires_ms: self.proposer.identity.expires_ms(),
@@ -319,8 +315,8 @@ impl AdminService for AdminRpc {
     async fn list_audit(&self, request: Request<v1::ListAuditRequest>) -> Result<Response<v1::ListAuditReply>, Status> {
         let r = request.into_inner();
         let group = self.held(GroupId(r.group))?;
-        let found = blocking::in_place(|| queries::audit(&group.store().reader(), r.after));
-        let entries = found.map_err(storage)?.into_iter().map(|(index, record)| v1::AuditEntry {
+        let found = group.read(|tables| queries::audit(tables, r.after))?;
+        let entries = found.into_iter().map(|(index, record)| v1::AuditEntry {
             index,
             at_ms: record.at_ms,
             actor: record.actor,

@@ -9,7 +9,7 @@ pub(crate) mod restore;
 use super::{caller::actor, refusal};
 use crate::{
     members::proposer::Proposer,
-    raft::{Group, Groups, ProposeError, codec},
+    raft::{Group, Groups, ProposeError, codec, unreadable_as},
 };
 use sealane_backup::{BackupCipher, Exporter, Scope};
 use sealane_state_machine::{Table, evidence::restored_log_name};
@@ -31,7 +31,7 @@ use tokio::{
     time::timeout,
 };
 use tokio_stream::{Stream, wrappers::ReceiverStream};
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Code, Request, Response, Status, Streaming};
 
 /// Maximum number of concurrent exports. Each pins a database snapshot and uses about 4 MiB.
 const MAX_EXPORTS: usize = 4;
@@ -110,7 +110,7 @@ impl BackupRpc {
         let exporter = match Exporter::new(scope, &meta) {
             Ok(exporter) => exporter,
             Err(e) => {
-                let _ = put(Err(Status::data_loss(format!("state unreadable: {e}"))));
+                let _ = put(Err(unreadable_as(Code::DataLoss, e)));
                 return;
             }
         };
@@ -139,7 +139,7 @@ impl BackupRpc {
             Ok(()) => tracing::info!(group = %group.id(), "group exported"),
             Err(ExportError::Store(e)) => {
                 tracing::error!(group = %group.id(), error = %e, "state unreadable: not exported");
-                let _ = put(Err(Status::data_loss(format!("state unreadable: {e}"))));
+                let _ = put(Err(unreadable_as(Code::DataLoss, e)));
             }
             Err(e) => tracing::warn!(group = %group.id(), error = %e, "export ended early"),
         }

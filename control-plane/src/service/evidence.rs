@@ -6,7 +6,7 @@ use crate::{
     caller_view::CallerView,
     evidence::{Timestamper, files},
     members::proposer::Proposer,
-    raft::{Group, Groups},
+    raft::{Group, Groups, unreadable},
 };
 use bytes::Bytes;
 use sealane_evidence::{PublicKey, SigningKey, checkpoint::Head, field, note, record, statement, witness::Witness};
@@ -43,10 +43,6 @@ pub(crate) struct EvidenceRpc {
     making: Arc<Mutex<()>>,
 }
 
-fn unreadable(e: TableError) -> Status {
-    Status::internal(format!("state unreadable: {e}"))
-}
-
 /// Fails while a group is receiving the records of a backup, because nothing may be signed about
 /// incomplete ones.
 pub(crate) fn check_complete(group: &impl ReadTables) -> Result<(), Status> {
@@ -76,14 +72,13 @@ impl EvidenceRpc {
     }
 
     fn newest(&self) -> Result<Option<v1::TraceKeyRecord>, Status> {
-        let keys = blocking::in_place(|| evidence::keys(&self.groups.meta().store().reader()));
-        keys.map(|mut keys| keys.pop()).map_err(unreadable)
+        Ok(self.groups.meta().read(evidence::keys)?.pop())
     }
 
     fn new_key(&self) -> Result<v1::MakeTraceKeyOp, Status> {
         let incarnation = ClusterIncarnation::of(self.groups.cluster_id());
-        let restore = blocking::in_place(|| queries::restore(&self.groups.meta().store().reader()));
-        let name = match restore.map_err(unreadable)?.and_then(|r| r.rows) {
+        let restore = self.groups.meta().read(queries::restore)?;
+        let name = match restore.and_then(|r| r.rows) {
             Some(rows) if incarnation.is_first() => rows.trace_log,
             _ => incarnation.trace_log(&self.cluster_name),
         };
@@ -288,11 +283,8 @@ impl Evidence for EvidenceRpc {
         &self,
         _: Request<v1::ListTraceKeysRequest>,
     ) -> Result<Response<v1::ListTraceKeysReply>, Status> {
-        let (keys, cosigners) = blocking::in_place(|| {
-            let meta = self.groups.meta().store().reader();
-            Ok((evidence::keys(&meta)?, checkpoints::cosigners(&meta)?))
-        })
-        .map_err(unreadable)?;
+        let (keys, cosigners) =
+            self.groups.meta().read(|meta| Ok((evidence::keys(meta)?, checkpoints::cosigners(meta)?)))?;
         let keys = keys.iter().filter_map(public);
         Ok(Response::new(v1::ListTraceKeysReply { keys: keys.map(|key| key.line()).collect(), cosigners }))
     }

@@ -4,7 +4,11 @@ pub(crate) mod events;
 pub(crate) mod search;
 pub(crate) mod webhooks;
 
-use crate::{caller_view::CallerView, letters, raft::Groups};
+use crate::{
+    caller_view::CallerView,
+    letters,
+    raft::{Groups, unreadable},
+};
 use sealane_runtime::blocking;
 use sealane_search::View;
 use sealane_state_machine::{
@@ -43,8 +47,7 @@ impl HistoryRpc {
         let mut groups = Vec::new();
         for group in held.filter_map(|id| self.groups.group(id)) {
             let applied_index = group.view().applied;
-            let buckets = traffic::buckets(&group.store().reader())
-                .map_err(|e| Status::internal(format!("state unreadable: {e}")))?;
+            let buckets = traffic::buckets(&group.store().reader()).map_err(unreadable)?;
             groups.extend(buckets.map(|buckets| v1::GroupTraffic { group: group.id().0, applied_index, buckets }));
         }
         let now_ms = self.groups.clock().wall_ms();
@@ -60,8 +63,7 @@ impl HistoryRpc {
             let (Some(group), Some(shard)) = (self.groups.group(id), ShardId::new(id.0)) else {
                 continue;
             };
-            all.add(&group.store().reader(), shard, r.since_ms)
-                .map_err(|e| Status::internal(format!("state unreadable: {e}")))?;
+            all.add(&group.store().reader(), shard, r.since_ms).map_err(unreadable)?;
             shards.push(id.0);
         }
         Ok(all.into_reply(shards))
@@ -73,7 +75,6 @@ impl HistoryRpc {
         message_id: &str,
         view: &CallerView,
     ) -> Result<v1::MessageHistoryReply, Status> {
-        let storage = |e| Status::internal(format!("state unreadable: {e}"));
         let mut reply = v1::MessageHistoryReply::default();
         let mut bytes = 0;
         for shard in self.shards(id) {
@@ -83,17 +84,17 @@ impl HistoryRpc {
             let reader = group.store().reader();
             let (mut found, more): (Vec<v1::MessageHistory>, bool) = match id {
                 Some(id) => {
-                    let refusal = refusals::refusal(&reader, id).map_err(storage)?;
+                    let refusal = refusals::refusal(&reader, id).map_err(unreadable)?;
                     reply.refusal = refusal.and_then(|r| view.refusal(r)).map(Box::new);
-                    let found = history::message(&reader, id).map_err(storage)?;
+                    let found = history::message(&reader, id).map_err(unreadable)?;
                     (found.into_iter().collect(), false)
                 }
-                None => history::by_message_id(&reader, message_id).map_err(storage)?,
+                None => history::by_message_id(&reader, message_id).map_err(unreadable)?,
             };
             reply.shards.push(shard.0);
             let meta = self.groups.meta().store().reader();
             for m in &mut found {
-                letters::add_to_history(&meta, m, self.groups.clock().wall_ms()).map_err(storage)?;
+                letters::add_to_history(&meta, m, self.groups.clock().wall_ms()).map_err(unreadable)?;
             }
             let found: Vec<_> = found.into_iter().filter_map(|m| view.history(m)).collect();
             reply.more |= more && !(found.is_empty() && view.scope.is_limited());
@@ -101,7 +102,7 @@ impl HistoryRpc {
                 // A clock jump or an operator may have postponed the stored expiry.
                 if m.expires_at_ms > 0
                     && let Ok(id) = MessageId::from_slice(&m.id)
-                    && let Some(queued) = queries::message(&reader, id).map_err(storage)?
+                    && let Some(queued) = queries::message(&reader, id).map_err(unreadable)?
                 {
                     let end = self.groups.clock().gaps().expiry(&queued.record);
                     // A caller with limits sees a part of the recipients, and learns nothing of the others.

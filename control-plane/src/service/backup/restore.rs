@@ -6,10 +6,10 @@
 use super::{BackupRpc, elsewhere, other_leader};
 use crate::{
     raft::{Group, Groups, ProposeError, UnexpectedAnswer},
-    service::{admin::storage, refusal},
+    service::refusal,
 };
 use bytes::Bytes;
-use sealane_runtime::{blocking, clock::Clock};
+use sealane_runtime::clock::Clock;
 use sealane_state_machine::backup::restore::{caveats, is_unfinished};
 use sealane_types::{CHUNK_SIZE, ShardId};
 use sealane_wire::{
@@ -43,7 +43,7 @@ type Replies = mpsc::Sender<Result<v1::RestoreReply, Status>>;
 
 /// Refuses a call during a restore, with the `harm` that it would do. `meta` is group 0.
 pub(crate) fn check_finished(meta: &Group, harm: &str) -> Result<(), Status> {
-    if blocking::in_place(|| is_unfinished(&meta.store().reader())).map_err(storage)? {
+    if meta.read(is_unfinished)? {
         let why = format!("a restore has not finished, so {harm}: {UNFINISHED_RESTORE_ADVICE}");
         return Err(Status::failed_precondition(why));
     }
@@ -66,8 +66,7 @@ pub(crate) async fn serve(
         let _ = send_reply(&tx, Reply::Elsewhere(elsewhere(None, None))).await;
         return Ok(rx);
     };
-    let meta = service.groups.meta();
-    let inherited = blocking::in_place(|| caveats(&meta.store().reader(), &[])).map_err(storage)?;
+    let inherited = service.groups.meta().read(|meta| caveats(meta, &[]))?;
     adopt_gaps(service.groups.clock(), inherited.clock_jumps);
     let restore =
         Restore { groups: service.groups.clone(), group, backup: hello.backup, closing: service.closing.clone() };

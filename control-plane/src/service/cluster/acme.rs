@@ -1,6 +1,6 @@
 //! The `Acme` gRPC service, through which relays share one certificate. Only `sync` returns keys.
 use crate::{members::proposer::Proposer, service::refusal};
-use sealane_runtime::{blocking, identity::WorkloadId};
+use sealane_runtime::identity::WorkloadId;
 use sealane_state_machine::cluster::acme;
 use sealane_types::GroupId;
 use sealane_wire::v1::{self, acme_op::Change, acme_server::Acme, command::Op};
@@ -15,9 +15,7 @@ pub(crate) struct AcmeRpc {
 impl AcmeRpc {
     /// Reads the record from the local replica, which may lag.
     fn stored(&self) -> Result<v1::AcmeRecord, Status> {
-        let group = self.proposer.groups.meta();
-        blocking::in_place(|| acme::stored(&group.store().reader()))
-            .map_err(|e| Status::internal(format!("state unreadable: {e}")))
+        self.proposer.groups.meta().read(acme::stored)
     }
 
     /// Commits the change that `request` asks for, and returns the resulting record.

@@ -1,8 +1,7 @@
 //! The `Capacity` gRPC service, which measures this node's volume and its replicas of shards.
 use crate::{
     config::{ControlPlaneConfig, EventsConfig, HistoryConfig},
-    raft::Groups,
-    service::admin::storage,
+    raft::{Groups, unreadable},
     volume::{
         compaction::{event_limits, history_limits, ms},
         disk::Space,
@@ -51,12 +50,12 @@ impl CapacityRpc {
             replicas.push(v1::ShardCapacity {
                 is_leader: group.is_leader(),
                 applied_index: group.view().applied,
-                ..queries::capacity(&group.store().reader(), shard, now_ms).map_err(storage)?
+                ..queries::capacity(&group.store().reader(), shard, now_ms).map_err(unreadable)?
             });
         }
         let shards = self.groups.shards();
         let volume_full = self.groups.is_full();
-        let free = self.store.free_bytes().map_err(storage)?;
+        let free = self.store.free_bytes().map_err(unreadable)?;
         let missing_ballast = self.store.missing_ballast();
         Ok(v1::NodeCapacity {
             node: self.node.clone(),

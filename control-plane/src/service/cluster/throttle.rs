@@ -1,6 +1,5 @@
 //! The `Throttle` gRPC service, which tells relays how long their SMTP clients must wait.
 use crate::{members::proposer::Proposer, raft::Groups, service::refusal};
-use sealane_runtime::blocking;
 use sealane_state_machine::queries;
 use sealane_types::GroupId;
 use sealane_wire::v1::{self, command::Op, throttle_server::Throttle};
@@ -18,16 +17,11 @@ pub(crate) struct ThrottleRpc {
 impl Throttle for ThrottleRpc {
     async fn ask(&self, request: Request<v1::ThrottleRequest>) -> Result<Response<v1::ThrottleReply>, Status> {
         let asked = request.into_inner().questions;
-        let group = self.groups.meta();
         let now = self.groups.clock().wall_ms();
         // Answer from the local replica where no state changes, so that a flood of refused clients
         // causes no log writes.
-        let known: Result<Vec<Option<u64>>, _> = blocking::in_place(|| {
-            let reader = group.store().reader();
-            let each = asked.iter().map(|q| queries::throttled(&reader, q, now));
-            each.collect()
-        });
-        let known = known.map_err(|e| Status::internal(format!("state unreadable: {e}")))?;
+        let known: Vec<Option<u64>> =
+            self.groups.meta().read(|meta| asked.iter().map(|q| queries::throttled(meta, q, now)).collect())?;
         let open = asked.into_iter().zip(&known).filter(|(_, k)| k.is_none());
         let questions: Vec<_> = open.map(|(question, _)| question).collect();
         let mut decided = Vec::new();

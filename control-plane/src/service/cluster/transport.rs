@@ -4,7 +4,7 @@ use crate::{
     caller_view::CallerView, members::proposer::Proposer, policy_view::PolicyView, queue::dispatch::Dispatch,
     raft::Groups, relay_reports::RelayReports, service::refusal,
 };
-use sealane_runtime::{blocking, identity::WorkloadId};
+use sealane_runtime::identity::WorkloadId;
 use sealane_state_machine::queries;
 use sealane_types::{DomainName, GroupId};
 use sealane_wire::v1::{self, command::Op, command_reply::Result as Answer, transport_server::Transport};
@@ -54,9 +54,7 @@ impl Transport for TransportRpc {
         request: Request<v1::GetStsPolicyRequest>,
     ) -> Result<Response<v1::GetStsPolicyReply>, Status> {
         let domain = domain(&request.into_inner().domain)?;
-        let group = self.groups.meta();
-        let policy = blocking::in_place(|| queries::sts_policy(&group.store().reader(), &domain))
-            .map_err(|e| Status::internal(format!("state unreadable: {e}")))?;
+        let policy = self.groups.meta().read(|meta| queries::sts_policy(meta, &domain))?;
         Ok(Response::new(v1::GetStsPolicyReply { policy }))
     }
 
@@ -89,12 +87,10 @@ impl Transport for TransportRpc {
         &self,
         request: Request<v1::TakeTlsReportRequest>,
     ) -> Result<Response<v1::TakeTlsReportReply>, Status> {
-        let group = self.groups.meta();
         let now = self.groups.clock().wall_ms();
         let kind = request.get_ref().kind();
         // Check the local replica first. Usually no report is due, and nothing needs to be written.
-        let due = blocking::in_place(|| queries::report_is_due(&group.store().reader(), kind, now));
-        if !due.map_err(|e| Status::internal(format!("state unreadable: {e}")))? {
+        if !self.groups.meta().read(|meta| queries::report_is_due(meta, kind, now))? {
             return Ok(Response::new(v1::TakeTlsReportReply::default()));
         }
         let op = Op::TakeReport(v1::TakeReportOp { message_id: request.into_inner().message_id, kind: kind.into() });
@@ -133,9 +129,7 @@ impl Transport for TransportRpc {
         request: Request<v1::ListTlsReportsRequest>,
     ) -> Result<Response<v1::ListTlsReportsReply>, Status> {
         let domain = request.into_inner().domain;
-        let group = self.groups.meta();
-        let read = move || queries::received_tls_reports(&group.store().reader(), &domain);
-        let reports = blocking::in_place(read).map_err(|e| Status::internal(format!("state unreadable: {e}")))?;
+        let reports = self.groups.meta().read(|meta| queries::received_tls_reports(meta, &domain))?;
         Ok(Response::new(v1::ListTlsReportsReply { reports }))
     }
 
@@ -144,13 +138,10 @@ impl Transport for TransportRpc {
         request: Request<v1::ListDmarcReportsRequest>,
     ) -> Result<Response<v1::ListDmarcReportsReply>, Status> {
         let scope = CallerView::of(&request)?.scope;
-        let group = self.groups.meta();
         let now = self.groups.clock().wall_ms();
-        let read = || {
-            let is_visible = |domain: &str| scope.covers_domain(domain);
-            queries::received_dmarc_reports(&group.store().reader(), request.get_ref(), now, is_visible)
-        };
-        let mut page = blocking::in_place(read).map_err(|e| Status::internal(format!("state unreadable: {e}")))?;
+        let is_visible = |domain: &str| scope.covers_domain(domain);
+        let meta = self.groups.meta();
+        let mut page = meta.read(|meta| queries::received_dmarc_reports(meta, request.get_ref(), now, is_visible))?;
         page.own_sources = self.own_sources(&page.days);
         Ok(Response::new(page))
     }
@@ -167,10 +158,8 @@ impl Transport for TransportRpc {
         &self,
         _request: Request<v1::ListTlsRefusalsRequest>,
     ) -> Result<Response<v1::ListTlsRefusalsReply>, Status> {
-        let group = self.groups.meta();
         let now = self.groups.clock().wall_ms();
-        let read = || queries::tls_refusals(&group.store().reader(), now);
-        let clients = blocking::in_place(read).map_err(|e| Status::internal(format!("state unreadable: {e}")))?;
+        let clients = self.groups.meta().read(|meta| queries::tls_refusals(meta, now))?;
         Ok(Response::new(v1::ListTlsRefusalsReply { clients }))
     }
 
@@ -180,11 +169,9 @@ impl Transport for TransportRpc {
     ) -> Result<Response<v1::CountWarmUpReply>, Status> {
         let mut asked = request.into_inner();
         asked.destination = domain(&asked.destination)?;
-        let group = self.groups.meta();
         // Avoid a write if the limit is already reached. If the local replica lags, the state
         // machine still enforces it.
-        let full = blocking::in_place(|| queries::warm_up_is_full(&group.store().reader(), &asked));
-        if full.map_err(|e| Status::internal(format!("state unreadable: {e}")))? {
+        if self.groups.meta().read(|meta| queries::warm_up_is_full(meta, &asked))? {
             return Ok(Response::new(v1::CountWarmUpReply::default()));
         }
         let op = Op::CountWarmUp(asked);
@@ -197,10 +184,8 @@ impl Transport for TransportRpc {
         request: Request<v1::ListWarmUpsRequest>,
     ) -> Result<Response<v1::ListWarmUpsReply>, Status> {
         let domain = domain(&request.into_inner().destination)?;
-        let group = self.groups.meta();
         let now = self.groups.clock().wall_ms();
-        let read = || queries::warm_ups(&group.store().reader(), &domain, now);
-        let warm_ups = blocking::in_place(read).map_err(|e| Status::internal(format!("state unreadable: {e}")))?;
+        let warm_ups = self.groups.meta().read(|meta| queries::warm_ups(meta, &domain, now))?;
         Ok(Response::new(v1::ListWarmUpsReply { warm_ups }))
     }
 }

@@ -3,7 +3,7 @@
 use crate::{
     daily_accounts::{led_shards, statement},
     evidence::newest_key,
-    raft::Groups,
+    raft::{Groups, unreadable},
 };
 use futures_util::{StreamExt, future::join_all, stream::FuturesUnordered};
 use sealane_cluster_admin::cause;
@@ -39,10 +39,6 @@ pub(crate) struct BooksRpc {
     pub(crate) cluster_name: String,
 }
 
-fn unreadable(e: TableError) -> Status {
-    Status::internal(format!("state unreadable: {e}"))
-}
-
 impl BooksRpc {
     /// Returns a day's accounts in the shards that this node leads. They include every entry that
     /// was acknowledged before the call.
@@ -57,8 +53,8 @@ impl BooksRpc {
         let confirmed = join_all(confirmations).await;
         let mut days = Vec::new();
         for shard in confirmed.into_iter().flatten() {
-            let read = blocking::in_place(|| daily_accounts::day(&shard.store().reader(), day.0));
-            days.push(v1::ShardDay { shard: shard.id().0, ..read.map_err(unreadable)? });
+            let accounts = shard.read(|tables| daily_accounts::day(tables, day.0))?;
+            days.push(v1::ShardDay { shard: shard.id().0, ..accounts });
         }
         Ok(days)
     }

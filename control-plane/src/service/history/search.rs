@@ -12,7 +12,7 @@ use crate::{
 };
 use bytes::Bytes;
 use prost::Message;
-use sealane_runtime::{blocking, grpc::Peer, identity::WorkloadId};
+use sealane_runtime::{grpc::Peer, identity::WorkloadId};
 use sealane_search::Query;
 use sealane_state_machine::history::refusals;
 use sealane_types::{GroupId, MessageId};
@@ -42,10 +42,6 @@ pub(crate) struct SearchRpc {
 
 fn invalid(error: FieldError) -> Status {
     Status::invalid_argument(error.to_string())
-}
-
-fn unreadable(error: sealane_state_machine::TableError) -> Status {
-    Status::internal(format!("state unreadable: {error}"))
 }
 
 impl SearchRpc {
@@ -93,8 +89,7 @@ impl Search for SearchRpc {
             return Err(Status::unavailable(why));
         }
         let dropped_refusals = if query.includes_refusals() {
-            let read = || refusals::dropped(&group.store().reader(), filter.since_ms);
-            blocking::in_place(read).map_err(unreadable)?
+            group.read(|tables| refusals::dropped(tables, filter.since_ms))?
         } else {
             0
         };

@@ -1,5 +1,8 @@
 //! The `Webhooks` gRPC service: the state of the webhooks in this node's replicas, and test events.
-use crate::{raft::Groups, webhooks::Endpoint};
+use crate::{
+    raft::{Groups, unreadable},
+    webhooks::Endpoint,
+};
 use sealane_runtime::blocking;
 use sealane_state_machine::{TableError, history::webhooks};
 use sealane_types::GroupId;
@@ -51,10 +54,6 @@ fn shown(document: v1::WebhookDocument) -> v1::WebhookDocument {
     }
 }
 
-fn unreadable(e: TableError) -> Status {
-    Status::internal(format!("state unreadable: {e}"))
-}
-
 #[tonic::async_trait]
 impl Webhooks for WebhooksRpc {
     async fn list_webhooks(
@@ -70,8 +69,7 @@ impl Webhooks for WebhooksRpc {
         request: Request<v1::TestWebhookRequest>,
     ) -> Result<Response<v1::TestWebhookReply>, Status> {
         let name = request.into_inner().name;
-        let meta = self.groups.meta().store().reader();
-        let (_, all) = blocking::in_place(|| webhooks::configured(&meta)).map_err(unreadable)?;
+        let (_, all) = self.groups.meta().read(webhooks::configured)?;
         let Some(webhook) = all.into_iter().find(|w| w.document.name == name) else {
             let why = format!("this node's policy has no Webhook {name:?}");
             return Err(Status::not_found(why));

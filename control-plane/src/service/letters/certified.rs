@@ -4,7 +4,7 @@ use crate::{
     evidence::files,
     letters::Letters,
     members::proposer::Proposer,
-    raft::Groups,
+    raft::{Groups, unreadable},
     service::{CONFIRM_TIMEOUT, refusal},
 };
 use sealane_evidence::{
@@ -38,10 +38,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 pub(crate) struct CertifiedRpc {
     pub(crate) groups: Arc<Groups>,
     pub(crate) proposer: Proposer,
-}
-
-fn unreadable(e: TableError) -> Status {
-    Status::internal(format!("state unreadable: {e}"))
 }
 
 fn message(id: &[u8]) -> Result<MessageId, Status> {
@@ -117,12 +113,11 @@ pub(crate) async fn withdraw(
     id: MessageId,
     recipients: &[u32],
 ) -> Result<bool, Status> {
-    let meta = groups.meta().store().reader();
+    let meta = groups.meta();
     for recipient in recipients {
         // Check all recipients first, so that the other offers stay open if one was already
         // accepted.
-        let found = blocking::in_place(|| certified::find(&meta, id, *recipient));
-        let found = found.map_err(unreadable)?;
+        let found = meta.read(|meta| certified::find(meta, id, *recipient))?;
         if found.is_some_and(|record| record.state() == State::Released) {
             return Ok(false);
         }
@@ -199,9 +194,9 @@ impl CertifiedRpc {
     }
 
     fn reply(&self, record: v1::CertifiedRecord) -> Result<v1::CertifiedReply, Status> {
-        let meta = self.groups.meta().store().reader();
-        crate::service::evidence::check_complete(&meta)?;
-        let proof = blocking::in_place(|| proof(&meta, &record)).map_err(unreadable)?;
+        let meta = self.groups.meta();
+        crate::service::evidence::check_complete(&meta.store().reader())?;
+        let proof = meta.read(|meta| proof(meta, &record))?;
         Ok(v1::CertifiedReply { record: Some(certified::shown(record)), proof })
     }
 }
@@ -257,9 +252,7 @@ impl Certified for CertifiedRpc {
         let mailbox = request.into_inner().mailbox;
         let now_ms = self.groups.clock().wall_ms();
         let shards: Vec<_> = self.groups.iter().filter_map(|g| ShardId::new(g.id().0)).collect();
-        let meta = self.groups.meta().store().reader();
-        let find = || certified::recent::open_offers(&meta, &shards, &mailbox, now_ms);
-        let found = blocking::in_place(find).map_err(unreadable)?;
+        let found = self.groups.meta().read(|meta| certified::recent::open_offers(meta, &shards, &mailbox, now_ms))?;
         let records = found.into_iter().map(certified::shown).collect();
         Ok(Response::new(v1::FindOffersReply { records }))
     }
@@ -269,11 +262,10 @@ impl Certified for CertifiedRpc {
         request: Request<v1::ListCertifiedRequest>,
     ) -> Result<Response<v1::ListCertifiedReply>, Status> {
         let behind = request.into_inner().behind;
-        let meta = self.groups.meta().store().reader();
-        let found = blocking::in_place(|| certified::list(&meta, &behind, PAGE));
-        let found = found.map_err(unreadable)?;
+        let found = self.groups.meta().read(|meta| certified::list(meta, &behind, PAGE))?;
         let last = found.last().filter(|_| found.len() == PAGE);
         let next = last.map(certified::key).unwrap_or_default();
+        let meta = self.groups.meta().store().reader();
         let has_link = |r: &&v1::CertifiedRecord| pickup::has_link(&meta, r).unwrap_or(false);
         let with_link = found.iter().filter(has_link).map(|r| r.offer_id.clone());
         let offers_with_link: Vec<_> = blocking::in_place(|| with_link.collect());
@@ -300,9 +292,7 @@ impl Certified for CertifiedRpc {
     ) -> Result<Response<v1::CertifiedReply>, Status> {
         let request = request.into_inner();
         let id = message(&request.message)?;
-        let meta = self.groups.meta().store().reader();
-        let found = blocking::in_place(|| certified::find(&meta, id, request.recipient));
-        match found.map_err(unreadable)? {
+        match self.groups.meta().read(|meta| certified::find(meta, id, request.recipient))? {
             Some(record) => {
                 let mut record = self.settled(&record).await.unwrap_or(record);
                 record.summary = None;

@@ -5,7 +5,7 @@ use crate::{
     raft::{Group, Groups},
 };
 use sealane_runtime::blocking::{self, ItemSink};
-use sealane_state_machine::{TableError, letters::pickup, queries};
+use sealane_state_machine::{letters::pickup, queries};
 use sealane_types::{GroupId, MessageId};
 use sealane_wire::{
     message_id,
@@ -23,10 +23,6 @@ use tonic::{Request, Response, Status};
 pub(crate) struct PickupRpc {
     pub(crate) groups: Arc<Groups>,
     pub(crate) proposer: Proposer,
-}
-
-fn unreadable(e: TableError) -> Status {
-    Status::internal(format!("state unreadable: {e}"))
 }
 
 fn parse_id(id: &[u8]) -> Result<MessageId, Status> {
@@ -62,14 +58,13 @@ impl Pickup for PickupRpc {
         }
         let meta = self.led(GroupId::META)?;
         let now = self.groups.clock().confirmed_ms()?;
-        let unchanged = blocking::in_place(|| pickup::preview(&meta.store().reader(), &op, now));
+        let unchanged = meta.read(|meta| pickup::preview(meta, &op, now))?;
         let letters = Letters::of(&self.proposer, id);
         let recipient = op.recipient;
         let action = match &op.step {
             Some(Step::Visit(visit)) => visit.action(),
             _ => PickupAction::Look,
         };
-        let unchanged = unchanged.map_err(unreadable)?;
         let writes = unchanged.is_none();
         if writes && action == PickupAction::Accept {
             letters.note_hold(recipient).await?;
@@ -97,8 +92,7 @@ impl Pickup for PickupRpc {
         let request = request.into_inner();
         let id = parse_id(&request.message)?;
         let group = self.led(id.shard().group())?;
-        let found = blocking::in_place(|| queries::message(&group.store().reader(), id));
-        let message = found.map_err(unreadable)?;
+        let message = group.read(|tables| queries::message(tables, id))?;
         let message = message.ok_or_else(|| Status::not_found("the message is finished"))?;
         let number = usize::try_from(request.recipient).unwrap_or(usize::MAX);
         check_available(&message.record, message.recipients.get(number))?;

@@ -1,8 +1,7 @@
 //! The `LearntKeys` gRPC service: the certificates that relays have learnt from partners' signed mail.
 use crate::{members::proposer::Proposer, raft::Group, service::caller::actor};
 use sealane_policy::user_key_name;
-use sealane_runtime::blocking;
-use sealane_state_machine::{TableError, policy::learnt_keys};
+use sealane_state_machine::policy::learnt_keys;
 use sealane_types::GroupId;
 use sealane_wire::v1::{
     self, LearntKey, command::Op, learnt_key::State, learnt_key_op::Change, learnt_keys_server::LearntKeys,
@@ -22,10 +21,6 @@ type Reply<T> = Result<Response<T>, Status>;
 #[derive(Debug)]
 pub(crate) struct LearntKeysRpc {
     pub(crate) proposer: Proposer,
-}
-
-fn unreadable(error: TableError) -> Status {
-    Status::internal(format!("state unreadable: {error}"))
 }
 
 fn canonical(address: &str) -> Result<String, Status> {
@@ -56,8 +51,7 @@ impl LearntKeysRpc {
     pub(super) async fn forget(&self, request: &v1::ForgetAddressRequest, actor: String) -> Result<u32, Status> {
         let meta = self.replica(true)?;
         let address = canonical(&request.address)?;
-        let found = blocking::in_place(|| learnt_keys::of_address(&meta.store().reader(), &address));
-        match found.map_err(unreadable)?.len() {
+        match meta.read(|tables| learnt_keys::of_address(tables, &address))?.len() {
             count if count == 0 || request.dry_run => Ok(u32::try_from(count).unwrap_or(u32::MAX)),
             _ => self.change(Change::Forget(LearntKey { address, ..Default::default() }), actor).await,
         }
@@ -71,8 +65,7 @@ impl LearntKeys for LearntKeysRpc {
         let meta = self.replica(true)?;
         let now_ms = self.proposer.groups.clock().wall_ms();
         // Most signed mail brings a certificate that is known.
-        let learning = blocking::in_place(|| learnt_keys::learning(&meta.store().reader(), &new, now_ms));
-        let changed = match learning.map_err(unreadable)? {
+        let changed = match meta.read(|tables| learnt_keys::learning(tables, &new, now_ms))? {
             Some(_) => self.change(Change::Learn(new), String::new()).await?,
             None => 0,
         };
@@ -86,11 +79,8 @@ impl LearntKeys for LearntKeysRpc {
         }
         let meta = self.replica(request.leader_only)?;
         let now_ms = self.proposer.groups.clock().wall_ms();
-        let found = blocking::in_place(|| {
-            let tables = meta.store().reader();
-            request.keys.iter().map(|wanted| learnt_keys::entry(&tables, wanted)).collect::<Result<Vec<_>, _>>()
-        });
-        let found = found.map_err(unreadable)?;
+        let found: Vec<_> =
+            meta.read(|tables| request.keys.iter().map(|wanted| learnt_keys::entry(tables, wanted)).collect())?;
         let mut due =
             found.iter().map(|entry| entry.as_ref().is_some_and(|entry| learnt_keys::is_use_due(entry, now_ms)));
         request.keys.retain(|_| due.next().unwrap_or(false));
@@ -107,21 +97,20 @@ impl LearntKeys for LearntKeysRpc {
         let address = (!request.address.is_empty()).then(|| canonical(&request.address)).transpose()?;
         let first = u16::try_from(request.page_token).unwrap_or(learnt_keys::BUCKETS);
         let end = first.saturating_add(PAGE_BUCKETS).min(learnt_keys::BUCKETS);
-        let page = blocking::in_place(|| {
-            let tables = meta.store().reader();
+        let page = meta.read(|tables| {
             let mut page = v1::LearntKeyPage::default();
             let without_chain = |entry| LearntKey { chain: Vec::new(), ..entry };
             if let Some(address) = address {
-                page.keys.extend(learnt_keys::of_address(&tables, &address)?.into_iter().map(without_chain));
+                page.keys.extend(learnt_keys::of_address(tables, &address)?.into_iter().map(without_chain));
                 return Ok(page);
             }
             for bucket in first..end {
-                page.keys.extend(learnt_keys::of_bucket(&tables, bucket)?.into_iter().map(without_chain));
+                page.keys.extend(learnt_keys::of_bucket(tables, bucket)?.into_iter().map(without_chain));
             }
             page.next_page_token = (end % learnt_keys::BUCKETS).into();
             Ok(page)
         });
-        page.map(Response::new).map_err(unreadable)
+        page.map(Response::new)
     }
 
     async fn block_learnt_keys(&self, request: Request<v1::BlockLearntKeysRequest>) -> Reply<v1::LearntKeysChanged> {

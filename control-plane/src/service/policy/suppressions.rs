@@ -4,7 +4,7 @@ use crate::{
     letters::Letters,
     members::proposer::Proposer,
     policy_view::PolicyView,
-    raft::Groups,
+    raft::{Groups, unreadable},
     suppression::{
         canonical, detail,
         listing::{Listing, is_in_scope},
@@ -14,7 +14,7 @@ use crate::{
 use prost::Message;
 use sealane_runtime::{blocking, grpc::Peer, identity::Role};
 use sealane_state_machine::{
-    TableError,
+    ReadTables, TableError,
     history::{self, reported},
     policy::suppressions,
 };
@@ -46,10 +46,6 @@ pub(crate) struct SuppressionsRpc {
     pub(crate) groups: Arc<Groups>,
     pub(crate) proposer: Proposer,
     pub(crate) policy: PolicyView,
-}
-
-fn unreadable(error: TableError) -> Status {
-    Status::internal(format!("state unreadable: {error}"))
 }
 
 fn parse_id(id: &[u8]) -> Result<MessageId, Status> {
@@ -100,6 +96,15 @@ fn actor(caller: &Peer, submitter: &str) -> Result<String, Status> {
         Role::Relay => String::new(),
         _ => caller.workload.to_string(),
     })
+}
+
+/// Returns the entries of all lists for a canonical address.
+fn entries_of(meta: &impl ReadTables, address: &str) -> Result<Vec<Suppression>, TableError> {
+    let mut found = Vec::new();
+    for submitter in suppressions::submitters(meta)? {
+        found.extend(suppressions::entry(meta, &submitter, address)?);
+    }
+    Ok(found)
 }
 
 impl SuppressionsRpc {
@@ -169,16 +174,6 @@ impl SuppressionsRpc {
             }
         }
     }
-
-    /// Returns the entries of all lists for a canonical address. This function blocks.
-    fn entries_of(&self, address: &str) -> Result<Vec<Suppression>, TableError> {
-        let tables = self.groups.meta().store().reader();
-        let mut found = Vec::new();
-        for submitter in suppressions::submitters(&tables)? {
-            found.extend(suppressions::entry(&tables, &submitter, address)?);
-        }
-        Ok(found)
-    }
 }
 
 #[tonic::async_trait]
@@ -188,9 +183,7 @@ impl Suppressions for SuppressionsRpc {
         self.check_replica(request.get_ref().leader_only)?;
         let listing = Listing::new(request.into_inner());
         let listing = listing.map_err(|e| Status::invalid_argument(e.to_string()))?;
-        let meta = self.groups.meta();
-        let page = blocking::in_place(|| listing.page(&meta.store().reader(), caller.scope()));
-        Ok(Response::new(page.map_err(unreadable)?))
+        self.groups.meta().read(|meta| listing.page(meta, caller.scope())).map(Response::new)
     }
 
     async fn get_suppression_usage(&self, _: Request<v1::GetSuppressionUsageRequest>) -> Reply<v1::SuppressionUsage> {
@@ -198,8 +191,7 @@ impl Suppressions for SuppressionsRpc {
         if meta.view().applied == 0 {
             return Err(Status::unavailable("this node has no replica of group 0"));
         }
-        let usage = blocking::in_place(|| suppressions::usage(&meta.store().reader()));
-        Ok(Response::new(usage.map_err(unreadable)?))
+        meta.read(suppressions::usage).map(Response::new)
     }
 
     async fn add_suppressions(&self, request: Request<v1::AddSuppressionsRequest>) -> Reply<v1::SuppressionsChanged> {
@@ -253,7 +245,7 @@ impl Suppressions for SuppressionsRpc {
         let address = canonical(&r.address);
         let address = address.ok_or_else(|| Status::invalid_argument("address: not a whole one"))?;
         self.check_replica(true)?;
-        let found = blocking::in_place(|| self.entries_of(&address)).map_err(unreadable)?;
+        let found = self.groups.meta().read(|meta| entries_of(meta, &address))?;
         let keys = LearntKeysRpc { proposer: self.proposer.clone() };
         let mut total = v1::SuppressionsChanged { changed: keys.forget(&r, actor.clone()).await?, dropped: 0 };
         for batch in found.chunks(Suppression::MAX_BATCH) {

@@ -3,14 +3,10 @@ use super::{filter::is_open, messages::id, target::Target};
 use crate::{
     caller_view::CallerView,
     raft::Group,
-    service::{
-        admin::{AdminRpc, storage},
-        refusal,
-    },
+    service::{admin::AdminRpc, refusal},
 };
 use bytes::Bytes;
 use sealane_cluster_admin::access;
-use sealane_runtime::blocking;
 use sealane_state_machine::queries::{self, StoredMessage};
 use sealane_types::{DAY_MS, DomainName, GroupId, MessageId};
 use sealane_wire::v1::{
@@ -121,11 +117,10 @@ impl AdminRpc {
         action: Action,
         reply: &mut v1::ChangeMessagesReply,
     ) -> Result<BTreeMap<MessageId, Bytes>, Status> {
-        let group = self.led(group)?;
-        blocking::in_place(|| {
+        self.led(group)?.read(|tables| {
             let mut spared = BTreeMap::new();
             for &id in ids {
-                let found = queries::message(&group.store().reader(), id).map_err(storage)?;
+                let found = queries::message(tables, id)?;
                 if let Some(m) = found.filter(|m| !target.recipients(m).is_empty()) {
                     spared.insert(id, target.spared(&m, action));
                 } else {
@@ -149,8 +144,7 @@ impl AdminRpc {
     ) -> Result<Vec<MessageId>, Status> {
         let mut whole = Vec::new();
         for id in ids {
-            let found = blocking::in_place(|| queries::message(&group.store().reader(), id));
-            let Some(m) = found.map_err(storage)? else {
+            let Some(m) = group.read(|tables| queries::message(tables, id))? else {
                 reply.missing.push(id.to_string());
                 continue;
             };

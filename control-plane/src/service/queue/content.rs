@@ -52,8 +52,7 @@ impl AdminRpc {
         id: MessageId,
         view: &CallerView,
     ) -> Result<queries::StoredMessage, Status> {
-        let found = blocking::in_place(|| queries::message(&group.store().reader(), id));
-        let found = found.map_err(crate::service::admin::storage)?;
+        let found = group.read(|tables| queries::message(tables, id))?;
         found.and_then(|m| view.queued(m)).ok_or_else(|| {
             Status::not_found(format!("message {id} is not in the queue: it was never accepted, or it is finished"))
         })

@@ -4,10 +4,7 @@ use super::{
     filter::{is_from, is_open},
     messages::{LIMITED_SCAN_MS, MAX_SCANNED, queue_too_long, queued},
 };
-use crate::{
-    caller_view::CallerView,
-    service::admin::{AdminRpc, storage},
-};
+use crate::{caller_view::CallerView, raft::unreadable, service::admin::AdminRpc};
 use sealane_state_machine::queries;
 use sealane_wire::{
     domain_of,
@@ -83,7 +80,7 @@ impl AdminRpc {
             let mut after = None;
             loop {
                 let page = queries::page(&reader, after, MAX_SCANNED, |r| view.may_show(r));
-                let page = page.map_err(storage)?;
+                let page = page.map_err(unreadable)?;
                 let visible = page.messages.into_iter().filter_map(|m| view.queued(m));
                 for m in visible.filter(|m| is_from(m, submitter)) {
                     let shown = queued(&m, &mut why, view).recipients.into_iter();
@@ -112,7 +109,7 @@ impl AdminRpc {
         let total_destinations = destinations.len() as u64;
         destinations.sort_by_key(|d| Reverse(d.waiting));
         destinations.truncate(limit);
-        let holds = queries::holds(&self.groups.meta().store().reader()).map_err(storage)?;
+        let holds = queries::holds(&self.groups.meta().store().reader()).map_err(unreadable)?;
         for d in &mut destinations {
             if let Some(hold) = holds.get(&d.destination) {
                 d.hold.clone_from(&hold.reason);

@@ -1,10 +1,6 @@
 //! The `Admin` methods that list and show queued messages.
 use super::filter::{Filter, is_open};
-use crate::{
-    caller_view::CallerView,
-    queue::dispatch::reasons::Explainer,
-    service::admin::{AdminRpc, storage},
-};
+use crate::{caller_view::CallerView, queue::dispatch::reasons::Explainer, raft::unreadable, service::admin::AdminRpc};
 use prost::Message;
 use sealane_runtime::blocking;
 use sealane_state_machine::queries::{self, StoredMessage};
@@ -73,7 +69,7 @@ impl AdminRpc {
             }
             reply.shards.push(group.id().0);
             let reader = group.store().reader();
-            let count = queries::count(&reader).map_err(storage)?;
+            let count = queries::count(&reader).map_err(unreadable)?;
             if !is_limited {
                 reply.total_waiting += count;
             }
@@ -101,7 +97,7 @@ impl AdminRpc {
                         queries::page(&reader, last, many, |record| filter.may_want(record) && view.may_show(record))
                     }
                 };
-                let page = page.map_err(storage)?;
+                let page = page.map_err(unreadable)?;
                 let is_young = |id: MessageId| filter.until_ms.is_some_and(|until| id.time_ms() > until);
                 let mut full = false;
                 for m in page.messages.into_iter().filter_map(|m| view.queued(m)) {

@@ -10,10 +10,10 @@ mod events;
 mod group_zero;
 mod records;
 
-use super::{invalid, unreadable};
+use super::invalid;
 use crate::{
     members::proposer::Proposer,
-    raft::{Group, ProposeError},
+    raft::{Group, ProposeError, unreadable},
     service::{backup::restore::check_finished, evidence::check_complete},
 };
 use bytes::Bytes;
