@@ -1,5 +1,8 @@
 //! Unary calls that any control-plane node can answer, with failover between nodes.
-use crate::members::{Members, NodeChannel};
+use crate::{
+    backoff::Backoff,
+    members::{Members, NodeChannel},
+};
 use anyhow::Context;
 use std::{
     collections::HashMap,
@@ -9,7 +12,8 @@ use std::{
     },
     time::Duration,
 };
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
+use tonic::{Response, Status};
 
 /// Timeout for a call that has to be committed through the Raft log.
 pub(crate) const COMMIT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -34,7 +38,7 @@ impl AnyNode {
     /// last. The timeout applies to each node separately.
     pub async fn ask<T, F>(&self, limit: Duration, call: impl Fn(NodeChannel) -> F) -> anyhow::Result<T>
     where
-        F: Future<Output = Result<tonic::Response<T>, tonic::Status>>,
+        F: Future<Output = Result<Response<T>, Status>>,
     {
         let all = self.members.addresses();
         let first = self.turn.load(Ordering::Relaxed);
@@ -52,6 +56,51 @@ impl AnyNode {
             }
         }
         Err(last)
+    }
+
+    /// Like [`Self::ask`], but also stops at a refusal that `is_final`, which no other node would change. If
+    /// no node gives a final answer, the status is `Unavailable` and describes the last failure.
+    pub(crate) async fn ask_once<T, F>(
+        &self,
+        limit: Duration,
+        is_final: fn(&Status) -> bool,
+        call: impl Fn(NodeChannel) -> F,
+    ) -> Result<T, Status>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        let settle = |channel: NodeChannel| {
+            let answer = Box::pin(call(channel));
+            async move {
+                match answer.await {
+                    Err(status) if !is_final(&status) => Err(Status::unavailable(status.message())),
+                    settled => Ok(Response::new(settled.map(Response::into_inner))),
+                }
+            }
+        };
+        self.ask(limit, &settle).await.map_err(|e| Status::unavailable(format!("{e:#}")))?
+    }
+
+    /// Repeats [`Self::ask_once`] for up to `retry_for`, so that a call for a leader outlasts an election.
+    /// `Unavailable` must not be final.
+    pub(crate) async fn ask_leader<T, F>(
+        &self,
+        retry_for: Duration,
+        is_final: fn(&Status) -> bool,
+        call: impl Fn(NodeChannel) -> F,
+    ) -> Result<T, Status>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        let deadline = Instant::now() + retry_for;
+        let mut backoff = Backoff::resend();
+        loop {
+            match self.ask_once(COMMIT_TIMEOUT, is_final, &call).await {
+                Err(status) if !is_final(&status) && Instant::now() < deadline => {}
+                settled => return settled,
+            }
+            sleep(backoff.pause()).await;
+        }
     }
 
     /// Returns a channel to every node, for a question that each can answer only in part.

@@ -1,13 +1,12 @@
 //! Access to the links and codes of pick-up, and to the messages that wait for it.
 use crate::{
-    any_node::{AnyNode, COMMIT_TIMEOUT},
-    backoff::Backoff,
+    any_node::AnyNode,
     members::{Members, NodeChannel},
 };
 use sealane_types::MessageId;
 use sealane_wire::v1::{self, pickup_client::PickupClient as Calls, pickup_content::Frame};
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 use tonic::{Code, Response, Status, Streaming};
 
 /// How long a call is repeated while no leader answers. It outlasts an election.
@@ -52,7 +51,7 @@ impl PickupClient {
     /// A dropped call leaves it unknown whether the step was taken.
     pub async fn advance(&self, op: &v1::PickupOp) -> Result<v1::PickupReply, PickupError> {
         let call = |channel: NodeChannel| async move { Calls::new(channel).advance(op.clone()).await };
-        ask_leader(&self.steps, call).await
+        self.steps.ask_leader(RETRY_FOR, is_final, call).await.map_err(failure)
     }
 
     /// Returns the size in bytes of the message that waits for this recipient.
@@ -96,7 +95,7 @@ impl PickupClient {
                 _ => Err(Status::internal("the content begins without its size")),
             }
         };
-        ask_leader(&self.contents, call).await
+        self.contents.ask_leader(RETRY_FOR, is_final, call).await.map_err(failure)
     }
 }
 
@@ -110,31 +109,7 @@ fn failure(status: Status) -> PickupError {
     }
 }
 
-/// Makes `call` on the nodes in turn until one gives a final answer, for up to [`RETRY_FOR`].
-async fn ask_leader<T, F>(nodes: &AnyNode, call: impl Fn(NodeChannel) -> F) -> Result<T, PickupError>
-where
-    F: Future<Output = Result<Response<T>, Status>>,
-{
-    // A refusal that no other node would change ends the search, like a success.
-    let settle = |channel: NodeChannel| {
-        let answer = call(channel);
-        async move {
-            match answer.await.map_err(failure) {
-                Err(PickupError::Unavailable(why)) => Err(Status::unavailable(why)),
-                settled => Ok(Response::new(settled.map(Response::into_inner))),
-            }
-        }
-    };
-    let deadline = Instant::now() + RETRY_FOR;
-    let mut backoff = Backoff::resend();
-    loop {
-        match nodes.ask(COMMIT_TIMEOUT, &settle).await {
-            Ok(settled) => return settled,
-            Err(e) if Instant::now() >= deadline => {
-                return Err(PickupError::Unavailable(format!("{e:#}")));
-            }
-            Err(_) => {}
-        }
-        sleep(backoff.pause()).await;
-    }
+/// Returns whether no other node would answer differently.
+fn is_final(status: &Status) -> bool {
+    !matches!(failure(status.clone()), PickupError::Unavailable(_))
 }

@@ -1,13 +1,11 @@
 //! Access to the suppression lists, and the recording of the events that concern them.
 use crate::{
-    any_node::{AnyNode, COMMIT_TIMEOUT},
-    backoff::Backoff,
+    any_node::AnyNode,
     members::{Members, NodeChannel},
 };
 use sealane_wire::v1::{self, suppression::Reason, suppressions_client::SuppressionsClient as Calls};
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
-use tonic::{Code, Response, Status};
+use tonic::{Code, Status};
 
 /// How long a call is repeated while no leader answers. It outlasts an election.
 const RETRY_FOR: Duration = Duration::from_secs(5);
@@ -68,11 +66,11 @@ impl SuppressionClient {
                 async move { Calls::new(channel).get_suppression(request).await }
             }
         };
-        let reply = match ask_once(&self.leader, LOOK_UP_TIMEOUT, call(true)).await {
-            Err(SuppressionError::Unavailable(_)) => ask_once(&self.others, LOOK_UP_TIMEOUT, call(false)).await,
+        let reply = match self.leader.ask_once(LOOK_UP_TIMEOUT, is_final, call(true)).await {
+            Err(status) if !is_final(&status) => self.others.ask_once(LOOK_UP_TIMEOUT, is_final, call(false)).await,
             settled => settled,
         };
-        Ok(reply?.entry)
+        Ok(reply.map_err(failure)?.entry)
     }
 
     /// Returns one page of the submitter's list. `query` has the filters, the page size and the page
@@ -91,7 +89,7 @@ impl SuppressionClient {
             let request = request.clone();
             async move { Calls::new(channel).list_suppressions(request).await }
         };
-        ask(&self.leader, call).await
+        self.leader.ask_leader(RETRY_FOR, is_final, call).await.map_err(failure)
     }
 
     /// Adds an address to the submitter's list, or replaces its entry. The submitter must have
@@ -106,7 +104,7 @@ impl SuppressionClient {
             };
             async move { Calls::new(channel).add_suppressions(request).await }
         };
-        ask(&self.leader, call).await.map(drop)
+        self.leader.ask_leader(RETRY_FOR, is_final, call).await.map_err(failure).map(drop)
     }
 
     /// Removes an address from the submitter's list, and returns whether it was there.
@@ -116,7 +114,7 @@ impl SuppressionClient {
                 v1::RemoveSuppressionsRequest { submitter: submitter.to_owned(), addresses: vec![address.to_owned()] };
             async move { Calls::new(channel).remove_suppressions(request).await }
         };
-        Ok(ask(&self.leader, call).await?.changed > 0)
+        Ok(self.leader.ask_leader(RETRY_FOR, is_final, call).await.map_err(failure)?.changed > 0)
     }
 
     /// Commits a SUPPRESSED event in the shard of its id.
@@ -125,7 +123,7 @@ impl SuppressionClient {
             let event = event.clone();
             async move { Calls::new(channel).record_suppressed(event).await }
         };
-        ask(&self.others, call).await.map(drop)
+        self.others.ask_leader(RETRY_FOR, is_final, call).await.map_err(failure).map(drop)
     }
 
     /// Hands a report to the shard of the message that it names. Returns whether it caused an event.
@@ -134,7 +132,7 @@ impl SuppressionClient {
             let report = report.clone();
             async move { Calls::new(channel).record_feedback(report).await }
         };
-        Ok(ask(&self.others, call).await?.is_new)
+        Ok(self.others.ask_leader(RETRY_FOR, is_final, call).await.map_err(failure)?.is_new)
     }
 }
 
@@ -148,43 +146,7 @@ fn failure(status: Status) -> SuppressionError {
     }
 }
 
-/// Makes `call` on each node at most once, until one gives a final answer.
-async fn ask_once<T, F>(
-    nodes: &AnyNode,
-    timeout: Duration,
-    call: impl Fn(NodeChannel) -> F,
-) -> Result<T, SuppressionError>
-where
-    F: Future<Output = Result<Response<T>, Status>>,
-{
-    // A refusal that no other node would change ends the search, like a success.
-    let settle = |channel: NodeChannel| {
-        let answer = Box::pin(call(channel));
-        async move {
-            match answer.await.map_err(failure) {
-                Err(SuppressionError::Unavailable(why)) => Err(Status::unavailable(why)),
-                settled => Ok(Response::new(settled.map(Response::into_inner))),
-            }
-        }
-    };
-    match nodes.ask(timeout, &settle).await {
-        Ok(settled) => settled,
-        Err(e) => Err(SuppressionError::Unavailable(format!("{e:#}"))),
-    }
-}
-
-/// Repeats [`ask_once`] for up to [`RETRY_FOR`].
-async fn ask<T, F>(nodes: &AnyNode, call: impl Fn(NodeChannel) -> F) -> Result<T, SuppressionError>
-where
-    F: Future<Output = Result<Response<T>, Status>>,
-{
-    let deadline = Instant::now() + RETRY_FOR;
-    let mut backoff = Backoff::resend();
-    loop {
-        match ask_once(nodes, COMMIT_TIMEOUT, &call).await {
-            Err(SuppressionError::Unavailable(_)) if Instant::now() < deadline => {}
-            settled => return settled,
-        }
-        sleep(backoff.pause()).await;
-    }
+/// Returns whether no other node would answer differently.
+fn is_final(status: &Status) -> bool {
+    !matches!(failure(status.clone()), SuppressionError::Unavailable(_))
 }
