@@ -3,6 +3,7 @@ mod changes;
 pub(crate) mod content;
 mod filter;
 mod limited_summary;
+mod listing;
 mod messages;
 pub(crate) mod target;
 

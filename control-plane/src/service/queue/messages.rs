@@ -1,32 +1,18 @@
-//! The `Admin` methods that list and show queued messages.
-use super::filter::{Filter, is_open};
-use crate::{caller_view::CallerView, queue::dispatch::reasons::Explainer, raft::unreadable, service::admin::AdminRpc};
-use prost::Message;
+//! The `Admin` methods that show a queued message and summarise the queue, and what they share with the listing.
+use super::filter::is_open;
+use crate::{caller_view::CallerView, queue::dispatch::reasons::Explainer, service::admin::AdminRpc};
 use sealane_runtime::blocking;
-use sealane_state_machine::queries::{self, StoredMessage};
+use sealane_state_machine::queries::StoredMessage;
 use sealane_types::MessageId;
 use sealane_wire::v1::{self, queued_recipient::Reason, recipient_record::State, steer_op::Action};
 use tonic::Status;
 
-const DEFAULT_LIMIT: u32 = 100;
-const MAX_LIMIT: u32 = 1000;
-/// Number of messages read at a time without a filter.
-const PAGE: usize = 200;
+pub(super) const DEFAULT_LIMIT: u32 = 100;
 /// Maximum number of messages scanned at a time with a filter.
 pub(super) const MAX_SCANNED: usize = 2000;
-/// Number of messages above which a shard is searched through its delivery index.
-const INDEX_THRESHOLD: u64 = 1000;
-/// The cost of reading one message by id, in scanned messages. It decides whether the index's
-/// candidates beat a scan.
-const POINT_READ_COST: u64 = 16;
-/// Time budget of one list request, in milliseconds. When it runs out, the reply carries a page
-/// token for continuing.
-const LIST_BUDGET_MS: u64 = 100;
 /// Maximum time that one request of a caller with limits scans the queue, in milliseconds. It is
 /// below the time that clients wait for a node.
 pub(super) const LIMITED_SCAN_MS: u64 = 8000;
-/// Approximate maximum size of a list reply in bytes, so that it fits one gRPC message.
-const MAX_REPLY_BYTES: usize = 2 << 20;
 /// Maximum number of destinations in a queue summary.
 const MAX_DESTINATIONS: u32 = 10_000;
 
@@ -45,99 +31,6 @@ pub(super) fn queue_too_long() -> Status {
 }
 
 impl AdminRpc {
-    /// Lists one page of queued messages, shard by shard. Within a shard they are in id order,
-    /// which is the order of acceptance.
-    pub(crate) fn list(&self, r: &v1::ListQueueRequest, view: &CallerView) -> Result<v1::ListQueueReply, Status> {
-        let limit = match r.limit {
-            0 => DEFAULT_LIMIT,
-            n => n.min(MAX_LIMIT),
-        };
-        let limit = usize::try_from(limit).unwrap_or(PAGE);
-        let after = match r.page_token.as_str() {
-            "" => None,
-            token => Some(id("page_token", token)?),
-        };
-        let begin = self.groups.clock().now();
-        let filter = Filter::new(r, begin.wall_ms);
-        let is_limited = view.scope.is_limited();
-        let mut bytes = 0;
-        let mut reply = v1::ListQueueReply::default();
-        for group in self.shards() {
-            let asked = r.shards.is_empty() || r.shards.contains(&group.id().0);
-            if !asked || !self.groups.holds(group.id()) {
-                continue;
-            }
-            reply.shards.push(group.id().0);
-            let reader = group.store().reader();
-            let count = queries::count(&reader).map_err(unreadable)?;
-            if !is_limited {
-                reply.total_waiting += count;
-            }
-            let mut last = match after {
-                Some(id) if id.shard().group() > group.id() => continue,
-                Some(id) if id.shard().group() == group.id() => Some(id),
-                _ => None,
-            };
-            let mut why = self.dispatch.explainer(&group);
-            // Use the delivery index only for a long queue, because it lags slightly behind the
-            // state.
-            let is_long = count > INDEX_THRESHOLD && reply.next_page_token.is_empty();
-            let few = (is_long && !filter.takes_all()).then(|| filter.candidates(&why));
-            let few = few.flatten().filter(|ids| ids.len() as u64 <= count / POINT_READ_COST);
-            let mut sifted = PAGE / 2;
-            // Once the page is full, the remaining shards are only counted, and the next request
-            // lists them.
-            while reply.next_page_token.is_empty() {
-                let room = limit.saturating_sub(reply.messages.len());
-                sifted = (sifted * 2).min(MAX_SCANNED);
-                let many = if filter.takes_all() && !is_limited { room.min(PAGE) } else { sifted };
-                let page = match &few {
-                    Some(ids) => queries::page_of(&reader, ids, last, PAGE),
-                    None => {
-                        queries::page(&reader, last, many, |record| filter.may_want(record) && view.may_show(record))
-                    }
-                };
-                let page = page.map_err(unreadable)?;
-                let is_young = |id: MessageId| filter.until_ms.is_some_and(|until| id.time_ms() > until);
-                let mut full = false;
-                for m in page.messages.into_iter().filter_map(|m| view.queued(m)) {
-                    if is_young(m.id) {
-                        break;
-                    }
-                    let shown = filter.wants(&m).then(|| queued(&m, &mut why, view));
-                    if let Some(found) = shown.filter(|shown| filter.takes(&m, shown)) {
-                        bytes += found.encoded_len();
-                        reply.messages.push(found);
-                    }
-                    if reply.messages.len() >= limit || bytes >= MAX_REPLY_BYTES {
-                        full = true;
-                        last = Some(m.id);
-                        break;
-                    }
-                }
-                if !full {
-                    // Ids sort by time, so stop once the scan reaches messages that are too young.
-                    last = page.next.filter(|id| !is_young(*id));
-                    if last.is_none() {
-                        break;
-                    }
-                }
-                let spent = self.groups.clock().steady_ms() - begin.steady_ms;
-                if reply.messages.len() >= limit || bytes >= MAX_REPLY_BYTES || spent >= LIST_BUDGET_MS {
-                    // The last message that was scanned may be another team's, so the token of a
-                    // limited caller is the last that was listed. Without one, the scan goes on.
-                    let token = match reply.messages.last() {
-                        _ if !is_limited => last.map(|id| id.to_string()),
-                        None if spent >= LIMITED_SCAN_MS => return Err(queue_too_long()),
-                        listed => listed.map(|m| m.id.clone()),
-                    };
-                    reply.next_page_token = token.unwrap_or_default();
-                }
-            }
-        }
-        Ok(reply)
-    }
-
     pub(crate) fn show(&self, r: &v1::ShowMessageRequest, view: &CallerView) -> Result<v1::ShowMessageReply, Status> {
         let id = id("id", &r.id)?;
         let group = self.held(id.shard().group())?;
@@ -176,7 +69,7 @@ impl AdminRpc {
             0 => DEFAULT_LIMIT,
             n => n.min(MAX_DESTINATIONS),
         };
-        let limit = usize::try_from(limit).unwrap_or(PAGE);
+        let limit = usize::try_from(limit).unwrap_or(usize::MAX);
         if view.scope.is_limited() || !r.submitter.is_empty() {
             return blocking::in_place(|| self.limited_summary(view, &r.submitter, limit));
         }
