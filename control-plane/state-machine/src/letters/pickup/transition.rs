@@ -31,80 +31,146 @@ pub(super) fn transition(t: &impl ReadTables, op: &v1::PickupOp, now: u64) -> Re
     let (Ok(id), Some(step)) = (MessageId::from_slice(&op.message), &op.step) else {
         return Ok(Transition::default());
     };
-    let key = match op.kind() {
-        PickupKind::Offer => record_key(id, op.recipient, OFFER),
-        PickupKind::Message => record_key(id, op.recipient, MESSAGE),
-        PickupKind::Unspecified => return Ok(Transition::default()),
+    let Some(mut link) = Link::read(t, id, op)? else {
+        return Ok(Transition::default());
     };
-    let stored: Option<v1::PickupRecord> = get(t, TABLE, &key)?;
-    let mut record = match (&stored, step) {
-        (Some(stored), _) => stored.clone(),
-        (None, Step::Register(new)) if new.secret.len() == SECRET_BYTES => {
-            v1::PickupRecord { registration: Some(new.clone()), ..Default::default() }
-        }
-        (None, _) => return Ok(Transition::default()),
-    };
-    let mut registration = record.registration.clone().unwrap_or_default();
-    let is_offer = op.kind() == PickupKind::Offer;
-    let delivery = certified::find(t, id, op.recipient)?.filter(|delivery| {
-        is_offer || (delivery.state() == certified_record::State::Released && record.letter.is_none())
-    });
-    let offer = delivery.as_ref().filter(|_| is_offer);
-    if let Some(offer) = offer {
-        registration.deadline_ms = offer.answer_by_ms;
-    }
-    let has_letters = letters::are_stored(t)?;
-    let before = letters::of(delivery.as_ref(), stored.as_ref().filter(|_| !is_offer));
-    let before = before.filter(|_| has_letters);
-    let mut letter = before.clone();
-    if has_letters && !is_offer && stored.is_none() {
-        announce(t, id, letter.get_or_insert_default(), &registration, now)?;
-    }
-    let mut is_over = now > registration.deadline_ms;
-    if let Some(letter) = &mut letter {
-        letter.settle(now);
-        is_over = !letter.is_open();
-    }
-    is_over |= record.closed;
+    let letter = link.letter_at(t, id, now)?;
+    let is_over = link.is_over(letter.as_ref(), now);
     let mut reply = v1::PickupReply { letter: letter.map(Box::new), ..Default::default() };
-    reply.set_state(if is_offer { offer_state(offer, is_over) } else { message_state(&record, is_over) });
+    reply.set_state(link.state(is_over));
     let mut answer = None;
     match step {
-        Step::Register(_) => record.closed = is_over && !is_offer,
-        Step::Notified(notified) => record.notified |= *notified,
-        Step::Keep(keeping) if is_offer => advance(&mut reply, kept(keeping), now),
-        Step::Visit(visit) if pickup_codes::is_same(&visit.secret, &registration.secret) => {
-            let is_unanswered = reply.state() == PickupState::Waiting && !acceptance_waits(&reply);
-            let verdict = act(&mut record, op.kind(), visit, &mut reply, now);
-            reply.set_verdict(verdict);
-            if verdict == PickupVerdict::Granted
-                && is_unanswered
-                && let Some((offer, accepts)) = offer.zip(decision(visit))
-            {
-                answer = Some(mailbox_answer(offer, &record, accepts));
-                note_answer(&mut reply, accepts, now);
-            }
+        Step::Register(_) => link.record.closed = is_over && !link.is_offer(),
+        Step::Notified(notified) => link.record.notified |= *notified,
+        Step::Keep(keeping) if link.is_offer() => advance(&mut reply, kept(keeping), now),
+        Step::Visit(visit) if pickup_codes::is_same(&visit.secret, &link.registration.secret) => {
+            answer = link.visit(visit, &mut reply, now);
         }
         Step::Visit(_) | Step::Keep(_) | Step::ForgetBeforeMs(_) => {
             return Ok(Transition::default());
         }
     }
-    if let Some(letter) = &reply.letter {
-        registration.deadline_ms = letter.deadline_ms(now);
+    link.describe(&mut reply, now);
+    Ok(link.into_transition(step, reply, answer))
+}
+
+/// A link during one step, with what else is stored about its recipient.
+struct Link {
+    kind: PickupKind,
+    key: Vec<u8>,
+    /// The record before the step, or `None` if the step registers the link.
+    stored: Option<v1::PickupRecord>,
+    /// The record as the step changes it.
+    record: v1::PickupRecord,
+    /// The record's registration. That of an offer has the offer's deadline.
+    registration: v1::PickupRegistration,
+    /// The certified delivery, if that stores the letter in place of the link.
+    delivery: Option<v1::CertifiedRecord>,
+    /// Whether the cluster has the version that stores letters.
+    has_letters: bool,
+    /// The letter before the step.
+    letter_before: Option<Letter>,
+}
+
+impl Link {
+    /// Reads the link that `op` names. Returns `None` if it does not exist and `op` does not register it.
+    fn read(t: &impl ReadTables, id: MessageId, op: &v1::PickupOp) -> Result<Option<Self>, TableError> {
+        let kind = op.kind();
+        let key = match kind {
+            PickupKind::Offer => record_key(id, op.recipient, OFFER),
+            PickupKind::Message => record_key(id, op.recipient, MESSAGE),
+            PickupKind::Unspecified => return Ok(None),
+        };
+        let stored: Option<v1::PickupRecord> = get(t, TABLE, &key)?;
+        let record = match (&stored, &op.step) {
+            (Some(stored), _) => stored.clone(),
+            (None, Some(Step::Register(new))) if new.secret.len() == SECRET_BYTES => {
+                v1::PickupRecord { registration: Some(new.clone()), ..Default::default() }
+            }
+            (None, _) => return Ok(None),
+        };
+        let is_offer = kind == PickupKind::Offer;
+        let delivery = certified::find(t, id, op.recipient)?.filter(|delivery| {
+            is_offer || (delivery.state() == certified_record::State::Released && record.letter.is_none())
+        });
+        let mut registration = record.registration.clone().unwrap_or_default();
+        if is_offer && let Some(offer) = &delivery {
+            registration.deadline_ms = offer.answer_by_ms;
+        }
+        let has_letters = letters::are_stored(t)?;
+        let letter_before = letters::of(delivery.as_ref(), stored.as_ref().filter(|_| !is_offer));
+        let letter_before = letter_before.filter(|_| has_letters);
+        Ok(Some(Self { kind, key, stored, record, registration, delivery, has_letters, letter_before }))
     }
-    reply.registration = Some(registration);
-    reply.tries_left = pickup_codes::tries_left(&record, now);
-    reply.notified = record.notified;
-    reply.opened_at_ms = record.opened_at_ms;
-    let changed = reply.letter.as_deref().filter(|l| Some(*l) != before.as_ref());
-    // That the period is over does not by itself make a visit write.
-    let is_changed =
-        answer.is_some() || stored.as_ref() != Some(&record) || (changed.is_some() && matches!(step, Step::Keep(_)));
-    let changed = changed.filter(|_| is_changed).cloned();
-    if delivery.is_none() && changed.is_some() {
-        record.letter.clone_from(&reply.letter);
+
+    fn is_offer(&self) -> bool {
+        self.kind == PickupKind::Offer
     }
-    Ok(Transition { reply, write: is_changed.then_some((key, record)), answer, delivery: delivery.zip(changed) })
+
+    fn offer(&self) -> Option<&v1::CertifiedRecord> {
+        self.delivery.as_ref().filter(|_| self.is_offer())
+    }
+
+    /// Returns the letter as the step finds it: announced if the link to a message is new, and settled at `now`.
+    fn letter_at(&self, t: &impl ReadTables, id: MessageId, now: u64) -> Result<Option<Letter>, TableError> {
+        let mut letter = self.letter_before.clone();
+        if self.has_letters && !self.is_offer() && self.stored.is_none() {
+            announce(t, id, letter.get_or_insert_default(), &self.registration, now)?;
+        }
+        if let Some(letter) = &mut letter {
+            letter.settle(now);
+        }
+        Ok(letter)
+    }
+
+    /// Returns whether the link's period has ended. The letter decides that, if there is one.
+    fn is_over(&self, letter: Option<&Letter>, now: u64) -> bool {
+        self.record.closed || letter.map_or(now > self.registration.deadline_ms, |letter| !letter.is_open())
+    }
+
+    fn state(&self, is_over: bool) -> PickupState {
+        if self.is_offer() { offer_state(self.offer(), is_over) } else { message_state(&self.record, is_over) }
+    }
+
+    /// Carries out a visit whose link is right. Returns its answer to the offer, if it gives the first one.
+    fn visit(&mut self, visit: &v1::PickupVisit, reply: &mut v1::PickupReply, now: u64) -> Option<v1::AnswerOfferOp> {
+        let is_unanswered = reply.state() == PickupState::Waiting && !acceptance_waits(reply);
+        let verdict = act(&mut self.record, self.kind, visit, reply, now);
+        reply.set_verdict(verdict);
+        if verdict != PickupVerdict::Granted || !is_unanswered {
+            return None;
+        }
+        let (offer, accepts) = self.offer().zip(decision(visit))?;
+        note_answer(reply, accepts, now);
+        Some(mailbox_answer(offer, &self.record, accepts))
+    }
+
+    /// Makes `reply` show the link after the step.
+    fn describe(&self, reply: &mut v1::PickupReply, now: u64) {
+        let mut registration = self.registration.clone();
+        if let Some(letter) = &reply.letter {
+            registration.deadline_ms = letter.deadline_ms(now);
+        }
+        reply.registration = Some(registration);
+        reply.tries_left = pickup_codes::tries_left(&self.record, now);
+        reply.notified = self.record.notified;
+        reply.opened_at_ms = self.record.opened_at_ms;
+    }
+
+    /// Decides what the step writes. A changed letter goes to the delivery, or to the link if there is none.
+    fn into_transition(self, step: &Step, reply: v1::PickupReply, answer: Option<v1::AnswerOfferOp>) -> Transition {
+        let Self { key, stored, mut record, delivery, letter_before, .. } = self;
+        let changed = reply.letter.as_deref().filter(|l| Some(*l) != letter_before.as_ref());
+        // That the period is over does not by itself make a visit write.
+        let is_changed = answer.is_some()
+            || stored.as_ref() != Some(&record)
+            || (changed.is_some() && matches!(step, Step::Keep(_)));
+        let changed = changed.filter(|_| is_changed).cloned();
+        if delivery.is_none() && changed.is_some() {
+            record.letter.clone_from(&reply.letter);
+        }
+        Transition { reply, write: is_changed.then_some((key, record)), answer, delivery: delivery.zip(changed) }
+    }
 }
 
 /// Begins the time to read a message that has just got its link.
