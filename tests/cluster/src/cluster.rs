@@ -212,7 +212,7 @@ impl Cluster {
     /// # Errors
     /// When that takes longer than `limit`. The error names a replica that is not in sync.
     pub async fn wait_in_sync(&self, limit: Duration) -> Result<()> {
-        wait::until("I12: every replica in sync", limit, || async {
+        wait::until("INV-13: every replica in sync", limit, || async {
             in_sync(&self.admin_json(&["cluster", "status"]).await?)
         })
         .await

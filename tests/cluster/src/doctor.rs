@@ -94,8 +94,8 @@ async fn is_flowing(cluster: &Cluster, ledger: &Ledger) -> Result<bool> {
 pub async fn compare(cluster: &Cluster, ledger: &Ledger, should_flow: bool) -> Result<Diagnosis> {
     tokio::time::sleep(ADAPTATION).await;
     let (flows, diagnosis) = tokio::try_join!(is_flowing(cluster, ledger), Diagnosis::of(cluster))?;
-    ensure!(flows == should_flow, "I16: mail flows: {flows}; {}", diagnosis.report);
+    ensure!(flows == should_flow, "INV-16: mail flows: {flows}; {}", diagnosis.report);
     let claims_outage = diagnosis.report["level"] == "fail";
-    ensure!(claims_outage != flows, "I16: mail flows: {flows}, but doctor says {}", diagnosis.report);
+    ensure!(claims_outage != flows, "INV-16: mail flows: {flows}, but doctor says {}", diagnosis.report);
     Ok(diagnosis)
 }

@@ -70,7 +70,7 @@ fn read_groups(
                 continue;
             }
             let record = volume.decoder.record(family, key, value);
-            let (_, record) = record.map_err(|e| format!("I7: {e}"))?;
+            let (_, record) = record.map_err(|e| format!("INV-33: {e}"))?;
             match record {
                 Record::Applied(a) => group.1 = v1::Membership::decode(a.membership).ok(),
                 Record::Purged(p) => f.purged = p.index,
@@ -166,7 +166,7 @@ impl Audit {
                 wrong.extend(self.bodies(&volume, id, &group));
                 if checks_events {
                     let found = group.event_disagreements().into_iter();
-                    wrong.extend(found.map(|what| format!("I11: group {id} on {node}: {what}")));
+                    wrong.extend(found.map(|what| format!("INV-39: group {id} on {node}: {what}")));
                 }
             }
         }
@@ -183,13 +183,13 @@ impl Audit {
             if self.verified.contains(&key) {
                 let missing = record.body.iter().any(|p| !group.bodies.contains_key(&p.log_index));
                 if missing {
-                    wrong.push(format!("I7: {node} lost the body of {} in group {id}", hex(message)));
+                    wrong.push(format!("INV-33: {node} lost the body of {} in group {id}", hex(message)));
                 }
                 continue;
             }
             match group.body(volume, record) {
                 Ok(()) => drop(self.verified.insert(key)),
-                Err(e) => wrong.push(format!("I7: {} in group {id} on {node}: {e}", hex(message))),
+                Err(e) => wrong.push(format!("INV-33: {} in group {id} on {node}: {e}", hex(message))),
             }
         }
         let left = group.bodies.keys().filter(|i| **i <= group.purged && !group.referred.contains(i));
@@ -202,7 +202,7 @@ impl Audit {
         for (index, (_, record)) in &group.bodies {
             let has_own_key = record.first() == Some(&(Encoding::OwnKey as u8));
             if has_own_key && !group.body_keys.contains(index) {
-                wrong.push(format!("I7: {node} lost the key of the body of entry {index} in group {id}"));
+                wrong.push(format!("INV-33: {node} lost the key of the body of entry {index} in group {id}"));
             }
         }
         let keys = group.body_keys.iter();

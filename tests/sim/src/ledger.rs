@@ -155,7 +155,7 @@ impl Ledger {
         };
         o.answer = answer;
         if answer.refuses() && o.recipients.iter().any(|r| r.delivered > 0) {
-            self.broken(format!("I3: {} was refused after it was delivered", hex(&id)));
+            self.broken(format!("INV-5 (refused): {} was refused after it was delivered", hex(&id)));
         }
     }
 
@@ -179,7 +179,7 @@ impl Ledger {
     pub(crate) fn stale_result_answered(&mut self, believed: bool, epoch: u64, id: impl std::fmt::Display) {
         self.counts.lies += 1;
         if believed {
-            self.broken(format!("I6: the old epoch {epoch} of {id} was believed"));
+            self.broken(format!("INV-9 (leases): the old epoch {epoch} of {id} was believed"));
         }
     }
 
@@ -209,7 +209,10 @@ impl Ledger {
             .copied()
             .collect();
         if !rivals.is_empty() {
-            self.broken(format!("I6: {mailbox} of {} is leased twice at {now_ms}: {by:?} and {rivals:?}", hex(&id)));
+            self.broken(format!(
+                "INV-9 (leases): {mailbox} of {} is leased twice at {now_ms}: {by:?} and {rivals:?}",
+                hex(&id)
+            ));
         }
         let Some(o) = self.offers.get_mut(&id) else {
             return;
@@ -227,7 +230,7 @@ impl Ledger {
             None => self.broken(format!("{mailbox} is no recipient {recipient} of {}", hex(&id))),
         }
         if refused {
-            self.broken(format!("I3: {} was delivered after it was refused", hex(&id)));
+            self.broken(format!("INV-5 (refused): {} was delivered after it was refused", hex(&id)));
         }
     }
 
@@ -236,7 +239,7 @@ impl Ledger {
         if let Some(o) = self.offers.get(&id)
             && o.digest != digest
         {
-            self.broken(format!("I2: the body of {} is another one", hex(&id)));
+            self.broken(format!("INV-21: the body of {} is another one", hex(&id)));
         }
     }
 
@@ -287,7 +290,7 @@ impl Ledger {
         let most = FEW + counts.delivered / ONE_IN;
         if counts.duplicates > most {
             self.broken(format!(
-                "I4: {} of {} deliveries were repeated, {most} at most",
+                "INV-9 (duplicates): {} of {} deliveries were repeated, {most} at most",
                 counts.duplicates, counts.delivered
             ));
         }

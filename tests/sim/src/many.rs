@@ -173,7 +173,7 @@ fn repeated(sum: &Report) -> Option<String> {
     let again = sum.number("duplicates");
     let all = sum.number("recipients delivered");
     let most = FEW + all / REPEATED_ONE_IN;
-    (again > most).then(|| format!("I4: {again} of {all} deliveries were repeated, {most} at most"))
+    (again > most).then(|| format!("INV-9 (duplicates): {again} of {all} deliveries were repeated, {most} at most"))
 }
 
 /// Returns the command that replays a seed and prints its events.

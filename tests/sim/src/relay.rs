@@ -298,7 +298,7 @@ impl Process {
             // Repeat the request as if its reply had been lost. That must change nothing.
             let repeated = self.submit.submit(again, deadline + self.relay.plan.timeout).await;
             if let Err(e @ (SubmitError::Transient(_) | SubmitError::Rejected(_))) = repeated {
-                let what = format!("I1: {id} was accepted, and asked again it is not: {e}");
+                let what = format!("INV-5 (accepted): {id} was accepted, and asked again it is not: {e}");
                 self.outside().ledger().violate(what);
             }
         }
@@ -512,7 +512,7 @@ impl Process {
                 Ok(p) => body.extend_from_slice(&p),
                 Err(e) => {
                     if e.0.contains("is missing") {
-                        let what = format!("I7: the body of {id} is gone: {e}");
+                        let what = format!("INV-33: the body of {id} is gone: {e}");
                         self.outside().ledger().violate(what);
                     }
                     return None;

@@ -339,7 +339,7 @@ impl Simulation<'_> {
                 .filter(|m| !m.ends_with("@hole.example"))
                 .collect();
             self.broken(format!(
-                "I8: {} recipients of accepted mail are open {} s after the storm: {:?}",
+                "INV-38: {} recipients of accepted mail are open {} s after the storm: {:?}",
                 open.len(),
                 RECOVERY_TIMEOUT.as_secs(),
                 open.iter().take(5).collect::<Vec<_>>()
@@ -357,7 +357,7 @@ impl Simulation<'_> {
         let groups = self.plan.shards + 1;
         let whole = self.until(RECOVERY_TIMEOUT, |s| s.witness.settled(groups))?;
         if !whole && self.sound() {
-            self.broken("I8: a node still lacks a group, or counts on a lost volume".into());
+            self.broken("INV-38: a node still lacks a group, or counts on a lost volume".into());
         }
         Ok(())
     }
@@ -385,7 +385,7 @@ impl Simulation<'_> {
         for (id, mailbox) in &waiting {
             let holders = volumes.iter().filter(|v| v.contains(id.as_slice())).count();
             if holders < majority - usize::from(damaged) {
-                self.broken(format!("I1: {mailbox} was accepted and waits, but {holders} disks have it"));
+                self.broken(format!("INV-5 (accepted): {mailbox} was accepted and waits, but {holders} disks have it"));
             }
         }
         self.outside.sink.lock().unwrap_or_else(std::sync::PoisonError::into_inner).open = true;
@@ -393,7 +393,7 @@ impl Simulation<'_> {
         if !all && self.sound() {
             let open = self.outside.ledger().open();
             self.broken(format!(
-                "I8: {} recipients are open after the durability scan: {:?}",
+                "INV-38: {} recipients are open after the durability scan: {:?}",
                 open.len(),
                 open.iter().take(3).map(|(_, m)| m).collect::<Vec<_>>()
             ));

@@ -235,10 +235,10 @@ impl Witness {
     pub(crate) fn acknowledged(&self, id: Id) -> Result<(), String> {
         let w = self.lock();
         if w.void.contains(&id) {
-            return Err(format!("I1: {} was acknowledged and is void", hex(&id)));
+            return Err(format!("INV-5 (accepted): {} was acknowledged and is void", hex(&id)));
         }
         if !w.stored.contains(&id) {
-            return Err(format!("I1: {} was acknowledged before any node applied it", hex(&id)));
+            return Err(format!("INV-5 (accepted): {} was acknowledged before any node applied it", hex(&id)));
         }
         Ok(())
     }
@@ -260,7 +260,7 @@ impl Witness {
     fn voted(&self, disk: &Disk, group: GroupId, vote: VoteRecord) {
         let last = Durable::of(disk, group, 0).and_then(|d| d.vote);
         if let Some(last) = last.filter(|last| *last > vote) {
-            self.broken(format!("I7: a vote of group {group} goes back from {last:?} to {vote:?}"));
+            self.broken(format!("INV-33: a vote of group {group} goes back from {last:?} to {vote:?}"));
         }
     }
 
@@ -312,7 +312,7 @@ impl Witness {
         };
         if first.0 != digest {
             self.broken(format!(
-                "I7: at {index} of group {group} the state of {name} differs from that of {}",
+                "INV-33: at {index} of group {group} the state of {name} differs from that of {}",
                 first.1
             ));
         }

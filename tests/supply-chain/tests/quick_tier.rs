@@ -23,16 +23,13 @@ fn rows(text: &str) -> impl Iterator<Item = Vec<&str>> {
     rows.map(|row| row.split('|').map(str::trim).collect())
 }
 
-/// Returns the invariants and pages that need a test. An invariant without a number is known by its
-/// first words. The pages on Kubernetes need an API server, which only the full tier has.
+/// Returns the invariants and pages that need a test. The pages on Kubernetes need an API server, which only the full
+/// tier has.
 fn subjects() -> Vec<String> {
     let architecture = read("ARCHITECTURE.md");
     let manual = read("docs/README.md");
     let invariants = rows(section(&architecture, "## Invariants", "## Storage rules")).skip(2);
-    let invariants = invariants.map(|cells| match cells[0] {
-        "" => Vec::from_iter(cells[1].split(' ').take(4)).join(" "),
-        number => format!("{number} "),
-    });
+    let invariants = invariants.map(|cells| format!("| {} ", cells[0]));
     let pages = rows(section(&manual, "## Start", "## Kubernetes"));
     let pages = pages.filter_map(|cells| {
         let (_, link) = cells[0].split_once("](")?;

@@ -1,4 +1,4 @@
-//! I12: after the faults every replica is in sync again, and any one node may then stop. Some
+//! INV-13: after the faults every replica is in sync again, and any one node may then stop. Some
 //! defects of recovery need purged logs, so this module also ages the cluster before the faults.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -80,7 +80,7 @@ pub(super) async fn stop_each_node(cluster: &mut Cluster, nodes: &[String], ledg
     for name in nodes {
         cluster.terminate(name, STEP_TIMEOUT).await?;
         let committed = every_group_commits(cluster, ledger).await;
-        committed.with_context(|| format!("I12: without {name}"))?;
+        committed.with_context(|| format!("INV-13: without {name}"))?;
         start_and_sync(cluster, name).await?;
     }
     println!("every group committed without each of {nodes:?}, in {:.1?}", began.elapsed());

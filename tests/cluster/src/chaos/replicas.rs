@@ -77,7 +77,7 @@ fn compared(databases: &[(PathBuf, String)], keys: &BTreeMap<String, DataKey>) -
                     let (there, other) = first.get();
                     ensure!(
                         *there == digest,
-                        "I7: group {group}: {other} and {node} applied the same and hold different rows"
+                        "INV-33: group {group}: {other} and {node} applied the same and hold different rows"
                     );
                     groups.insert(group, true);
                     compared += 1;
@@ -90,7 +90,7 @@ fn compared(databases: &[(PathBuf, String)], keys: &BTreeMap<String, DataKey>) -
     // before the kill.
     ensure!(
         2 * silent < groups.len(),
-        "I7: in {silent} of {} groups no two replicas were at one position",
+        "INV-33: in {silent} of {} groups no two replicas were at one position",
         groups.len()
     );
     Ok(compared)

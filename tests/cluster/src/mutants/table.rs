@@ -176,9 +176,13 @@ pub(super) const MUTANTS: [Mutant; 45] = [
     Mutant {
         name: "M17",
         breaks: "the leader answers an unknown outcome as \"not proposed\"",
-        caught_by: &[simulation("I3: ")],
+        caught_by: &[simulation("INV-5 (refused): ")],
     },
-    Mutant { name: "M18", breaks: "a lost answer is taken for \"not proposed\"", caught_by: &[simulation("I3: ")] },
+    Mutant {
+        name: "M18",
+        breaks: "a lost answer is taken for \"not proposed\"",
+        caught_by: &[simulation("INV-5 (refused): ")],
+    },
     Mutant {
         name: "M19",
         breaks: "the state machine leases what is leased",
@@ -212,7 +216,7 @@ pub(super) const MUTANTS: [Mutant; 45] = [
         breaks: "a repeated enqueue reserves a lease for what is known",
         caught_by: &[
             test("control_plane", "queue::dispatch::index::tests::a_message_that_is_known_gets_no_second_reservation"),
-            simulation("I8: "),
+            simulation("INV-38: "),
         ],
     },
     Mutant {
@@ -273,13 +277,13 @@ pub(super) const MUTANTS: [Mutant; 45] = [
         breaks: "a result writes no event",
         caught_by: &[
             test("sealane_state_machine", "tests::events::an_entry_writes_one_row_and_its_repetition_none"),
-            simulation("I11: "),
+            simulation("INV-39: "),
         ],
     },
     Mutant {
         name: "M33",
         breaks: "a replica that returns after a purge never counts again",
-        caught_by: &[simulation("I12: ")],
+        caught_by: &[simulation("INV-13: ")],
     },
     Mutant {
         name: "M34",
@@ -342,11 +346,11 @@ pub(super) const MUTANTS: [Mutant; 45] = [
             "tests::decrypted::what_hooks_and_rules_refuse_after_decryption_is_in_quarantine_until_released",
         )],
     },
-    Mutant { name: "M42", breaks: "a leader that nobody can call stays leader", caught_by: &[simulation("I16: ")] },
+    Mutant { name: "M42", breaks: "a leader that nobody can call stays leader", caught_by: &[simulation("INV-16: ")] },
     Mutant {
         name: "M43",
         breaks: "a relay without a link to the leader of group 0 gets no connection slots",
-        caught_by: &[simulation("I16: ")],
+        caught_by: &[simulation("INV-16: ")],
     },
     Mutant {
         name: "M44",

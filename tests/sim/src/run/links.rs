@@ -1,4 +1,4 @@
-//! I16: while a majority of every group's voters and one relay reach each other in both directions, new
+//! INV-16: while a majority of every group's voters and one relay reach each other in both directions, new
 //! mail is delivered.
 use super::Simulation;
 use crate::{
@@ -26,7 +26,7 @@ impl Simulation<'_> {
         // Leadership returns to the node that was killed last.
         self.until(Duration::from_secs(7), |_| false)?;
         let links = self.links_to_block();
-        let what = format!("I16: with the calls {links:?} blocked");
+        let what = format!("INV-16: with the calls {links:?} blocked");
         note!("{what}");
         self.report.count("calls blocked", links.len() as u64);
         links.into_iter().for_each(firewall::block);

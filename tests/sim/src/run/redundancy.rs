@@ -1,4 +1,4 @@
-//! I12: after the faults every replica is in sync again, and any one node may then fail.
+//! INV-13: after the faults every replica is in sync again, and any one node may then fail.
 use super::Simulation;
 use crate::{disk::Death, node, note, plan::FaultKind};
 use sealane_types::GroupId;
@@ -32,7 +32,7 @@ impl Simulation<'_> {
     /// Requires that every group commits, and that its replicas are in sync.
     pub(super) fn regain_redundancy(&mut self) -> anyhow::Result<()> {
         self.probe_groups(0);
-        self.require_in_sync("I12: after the faults")
+        self.require_in_sync("INV-13: after the faults")
     }
 
     /// Requires that all replicas are in sync, both on their disks and by their leader's report.
@@ -53,9 +53,9 @@ impl Simulation<'_> {
             note!("{name} is killed in its turn");
             self.down(n, Death::Kill);
             self.probe_groups((n + 1) % self.hosts.len());
-            self.require(&format!("I12: without {name}"), FAILOVER_TIMEOUT, |s| s.outside.probes().check_done())?;
+            self.require(&format!("INV-13: without {name}"), FAILOVER_TIMEOUT, |s| s.outside.probes().check_done())?;
             self.up(n);
-            let what = format!("I12: after the return of {name}");
+            let what = format!("INV-13: after the return of {name}");
             self.require(&what, IN_SYNC_TIMEOUT, Self::check_disks_in_sync)?;
         }
         self.planned_elections += self.witness.counts().1 - elections;
@@ -76,7 +76,7 @@ impl Simulation<'_> {
         self.down(leader, Death::Kill);
         self.until(outage.length, |_| false)?;
         self.up(leader);
-        self.require_in_sync("I12: after an outage in an idle cluster")?;
+        self.require_in_sync("INV-13: after an outage in an idle cluster")?;
         self.planned_elections += self.witness.counts().1 - elections;
         Ok(())
     }
