@@ -66,7 +66,8 @@
 #                                 those of target/debug need ROCKSDB_COMPILE=1, as CONTRIBUTING.md shows
 #   make manual                   the manual as a searchable site in target/manual; not part of the gate
 #   make reference                generate docs/reference from the code; `make test` checks that it is current
-#   make test-manual              the links of all Markdown and the manual's contents, which `make test` includes
+#   make test-manual              the links of all Markdown, the manual's contents, and the files and invariants that
+#                                 comments name; `make test` includes it
 #   make fmt | make lint          formatting | what the gate checks before the tests
 
 SHELL := /bin/bash

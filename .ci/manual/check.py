@@ -1,18 +1,20 @@
 #!/usr/bin/python3 -B
-"""Checks, offline, the links of all tracked Markdown, the pages that other files name, and the table of contents."""
+"""Checks, offline, the links of all tracked Markdown, the table of contents, and the pages, source files and
+invariants that other files name."""
 
 import sys
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import PurePosixPath
 
+from mentions import missing_files, wrong_invariants
 from pages import CONTENTS, MENTION, Link, anchors, chapters, links, tracked_files
 
-# Fixtures were written by earlier builds, and the tests of this check name pages that do not exist.
+# Fixtures were written by earlier builds, and the tests of this check name things that do not exist.
 EXEMPT = ("tests/fixtures/", ".ci/manual/test_check.py")
 
 
-def mentions(text: str) -> Iterator[Link]:
+def named_pages(text: str) -> Iterator[Link]:
     for match in MENTION.finditer(text):
         if match[1]:
             yield Link(*match.span(), match[1], match[2] or "")
@@ -24,7 +26,7 @@ def broken_links(files: dict[str, str]) -> Iterator[str]:
     for path, text in files.items():
         if path.startswith(EXEMPT):
             continue
-        for link in links(path, text) if path in headings else mentions(text):
+        for link in links(path, text) if path in headings else named_pages(text):
             line = text.count("\n", 0, link.start) + 1
             if link.path not in files and link.path not in folders:
                 yield f"{path}:{line}: Git tracks no {link.path}"
@@ -42,9 +44,12 @@ def wrong_contents(files: dict[str, str]) -> Iterator[str]:
 
 def main() -> None:
     files = tracked_files()
-    if problems := [*broken_links(files), *wrong_contents(files)]:
+    checked = [path for path in files if not path.startswith(EXEMPT)]
+    problems = [*broken_links(files), *wrong_contents(files)]
+    problems += [*missing_files(files, checked), *wrong_invariants(files, checked)]
+    if problems:
         sys.exit("\n".join(problems))
-    print("All links resolve, and the manual's contents list every page.")
+    print("All links resolve, all named files and invariants exist, and the manual's contents list every page.")
 
 
 if __name__ == "__main__":

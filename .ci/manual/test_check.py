@@ -4,6 +4,7 @@
 import unittest
 
 from check import broken_links, wrong_contents
+from mentions import ARCHITECTURE, missing_files, wrong_invariants
 from pages import CONTENTS
 
 PAGE = {"docs/a.md": "# S/MIME: `sign`\n## Limits\n## Limits\n```sh\n# comment\n```\n"}
@@ -38,6 +39,34 @@ class CheckTest(unittest.TestCase):
             contents = "[A](a.md)\n" + "| [A](a.md) | text |\n" * rows
             expected = [] if rows == 1 else [f"{CONTENTS}: docs/a.md needs one row, and has {rows}"]
             self.assertEqual(list(wrong_contents(PAGE | {CONTENTS: contents})), expected)
+
+    def test_a_named_source_file_must_exist(self) -> None:
+        for path, text, missing in [
+            ("a.rs", "/// `queue/history.rs`, history.rs and `tests/queue`.", None),
+            ("tests/a.rs", "// ./queue/history.rs, https://example.org/gone.rs, `*.rs` and `tests/queue/history`", None),
+            ("a.rs", 'include!("generated.rs");', None),
+            ("a.rs", "fn f() {}\nconst A: u8 = 1; // see `books.rs`.", "2: Git tracks no books.rs"),
+            ("a.rs", "//! `letters/history.rs`", "1: Git tracks no letters/history.rs"),
+            ("a.rs", "// story.rs", "1: Git tracks no story.rs"),
+            ("a.yaml", "# Made by gone.py", "1: Git tracks no gone.py"),
+            ("a.md", "\n| `tests/gone/` |", "2: Git tracks no tests/gone"),
+        ]:
+            with self.subTest(text):
+                found = missing_files({"tests/queue/history.rs": "", path: text}, [path])
+                self.assertEqual(list(found), [f"{path}:{missing}"] if missing else [])
+
+    def test_an_invariant_has_one_number_and_a_cited_one_exists(self) -> None:
+        for labels, comment, problem in [
+            (["INV-1", "INV-12"], "// INV-1, INV-12", None),
+            (["INV-1", "INV-110"], "\n// (INV-11)", "a.rs:2: ARCHITECTURE.md has no INV-11"),
+            (["INV-1", ""], "", "ARCHITECTURE.md: this invariant needs a number above INV-1: |  | rule |"),
+            (["INV-2", "INV-2"], "", "ARCHITECTURE.md: this invariant needs a number above INV-2: | INV-2 | rule |"),
+        ]:
+            with self.subTest(labels):
+                rows = "".join(f"| {label} | rule |\n" for label in labels)
+                page = f"\n## Invariants\n\n| | rule |\n|---|---|\n{rows}\n## Storage rules\n| P1 | rule |\n"
+                found = wrong_invariants({ARCHITECTURE: page, "a.rs": comment}, ["a.rs"])
+                self.assertEqual(list(found), [problem] if problem else [])
 
 
 if __name__ == "__main__":

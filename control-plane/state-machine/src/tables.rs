@@ -42,7 +42,7 @@ pub enum Table {
     /// message id → `MessageHistory`; message id, recipient number (u16 BE), step slot (u8) →
     /// `MessageHistoryStep`
     History = 12,
-    /// Indexes of the history by Message-ID and by completion order. `queue/history.rs` lists the
+    /// Indexes of the history by Message-ID and by completion order. `src/history.rs` lists the
     /// keys.
     HistoryIndex = 13,
     /// empty key → `PolicyHistoryRecord`; 0, revision (u64 BE) → `PolicyChange`; 1, revision,
@@ -80,7 +80,7 @@ pub enum Table {
     Refusal = 33,
     /// number of the five-minute interval within its day (u64 BE) → `TrafficBucket`
     Traffic = 38,
-    /// The links of pick-up. `evidence/pickup.rs` lists the keys.
+    /// The links of pick-up. `letters/pickup.rs` lists the keys.
     Pickup = 40,
     /// digest of an idempotency key → `IdempotencyRecord`
     Idempotency = 47,
@@ -98,9 +98,9 @@ pub enum Table {
     Account = 53,
     /// The accounts of closed days. `daily_accounts/days.rs` lists the keys.
     ClosedDay = 54,
-    /// The suppression lists. `cluster/suppressions.rs` lists the keys.
+    /// The suppression lists. `policy/suppressions.rs` lists the keys.
     Suppression = 56,
-    /// kind of event (u8), id → empty: `queue/reported.rs` has recorded this event
+    /// kind of event (u8), id → empty: `history/reported.rs` has recorded this event
     Reported = 57,
     /// Partners' certificates. `policy/learnt_keys.rs` lists the keys.
     LearntKey = 58,

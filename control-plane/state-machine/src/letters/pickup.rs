@@ -11,7 +11,7 @@
 //!
 //! An answer on the page goes through the same function as a signed reply, so only the first of
 //! them counts. Anybody can make a relay send a visit, so the leader calls [`preview`] first, and
-//! proposes only what changes a record. The limits in `codes.rs` bound how often that can happen.
+//! proposes only what changes a record. The limits in `pickup_codes.rs` bound how often that can happen.
 //!
 //! | key | value |
 //! |---|---|

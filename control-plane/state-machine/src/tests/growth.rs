@@ -55,7 +55,7 @@ fn growth(table: Table) -> Growth {
         | Table::Hold => Growth::Bounded,
         Table::TraceLog => Growth::Per(Event::LogEntry, 230),
         Table::Checkpoint => Growth::Per(Event::Day, 550),
-        // This table stops growing after 400 days, which `books.rs` tests.
+        // This table stops growing after 400 days, which `daily_accounts.rs` tests.
         Table::ClosedDay => Growth::Per(Event::Day, 120),
         Table::Audit => Growth::Per(Event::AuditedAction, 100),
         Table::CertifiedEnd => Growth::Per(Event::CertifiedDelivery, 40),
