@@ -200,7 +200,7 @@ impl Relay {
             let length = transaction.read_limit().await.min(content.len());
             transaction.write(content.split_to(length), None).await;
         }
-        match Box::pin(transaction.finish()).await {
+        match Box::pin(transaction.end().await.finish()).await {
             BodyOutcome::Reply(reply) => replies.end = Some(reply),
             BodyOutcome::Unknown => panic!("the outcome is unknown"),
             BodyOutcome::Durable(_) => {

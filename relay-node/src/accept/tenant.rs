@@ -18,7 +18,7 @@ use crate::metrics::Refusal;
 use bytes::Bytes;
 use header::HeaderBuffer;
 use sealane_policy::TenantFields;
-use sealane_smtp::{MailParameters, RcptParameters, server::BodyOutcome};
+use sealane_smtp::{MailParameters, RcptParameters};
 use sealane_types::{Mailbox, ReversePath};
 use std::sync::Arc;
 
@@ -26,7 +26,8 @@ use std::sync::Arc;
 /// methods have the same meaning.
 #[derive(Debug)]
 pub(crate) struct TenantStage {
-    transaction: Transaction,
+    /// Boxed, because a transaction has several kilobytes, and its connection moves the stage for each recipient.
+    transaction: Box<Transaction>,
     /// What a provider has sent, until the header shows whose message it is. It is `None` for any other client.
     undecided: Option<Box<Undecided>>,
 }
@@ -49,7 +50,7 @@ impl TenantStage {
         reverse_path: ReversePath,
         parameters: MailParameters,
     ) -> Result<Self, Refused> {
-        let transaction = Transaction::mail(acceptor, client, reverse_path, parameters).await?;
+        let transaction = Transaction::mail(acceptor, client, reverse_path, parameters).await.map(Box::new)?;
         let Envelope { client, policy, .. } = transaction.envelope();
         let is_provider = client.as_provider().is_some_and(|client| policy.tenants().is_provider(client));
         Ok(Self { transaction, undecided: is_provider.then(Box::default) })
@@ -61,7 +62,7 @@ impl TenantStage {
     }
 
     pub(crate) fn into_transaction(self) -> Transaction {
-        self.transaction
+        *self.transaction
     }
 
     pub(crate) async fn rcpt(&mut self, mailbox: Mailbox, parameters: &RcptParameters) -> Result<(), RecipientRefused> {
@@ -98,12 +99,12 @@ impl TenantStage {
         }
     }
 
-    pub(crate) async fn read_limit(&mut self) -> usize {
-        self.transaction.read_limit().await
+    pub(crate) fn read_limit(&mut self) -> impl Future<Output = usize> {
+        self.transaction.read_limit()
     }
 
-    pub(crate) async fn release_memory(&mut self) {
-        self.transaction.release_memory().await;
+    pub(crate) fn release_memory(&mut self) -> impl Future<Output = ()> {
+        self.transaction.release_memory()
     }
 
     pub(crate) async fn write(&mut self, bytes: Bytes, received: Option<&[u8]>) {
@@ -114,14 +115,15 @@ impl TenantStage {
         }
     }
 
-    pub(crate) async fn finish(mut self) -> BodyOutcome {
+    /// Takes the end of the content, and returns the transaction to [finish](Transaction::finish).
+    pub(crate) async fn end(mut self) -> Box<Transaction> {
         // A message may consist of a header alone.
         if self.undecided.is_some()
             && let Err(refused) = contained(Box::pin(self.decide())).await
         {
             self.refuse(refused);
         }
-        self.transaction.conclude().await
+        self.transaction
     }
 
     async fn buffer(&mut self, bytes: &[u8], received: &[u8]) -> Result<(), Refused> {
@@ -148,7 +150,7 @@ impl TenantStage {
         };
         match fields.and_then(|fields| tenant_envelope(self.transaction.envelope(), &fields)) {
             Some(envelope) => {
-                self.transaction = Transaction::unchecked(acceptor, envelope);
+                *self.transaction = Transaction::unchecked(acceptor, envelope);
                 self.transaction.check_late(&recipients, check_loop).await?;
             }
             None if has_provisional => return Err(relaying_denied()),

@@ -117,25 +117,14 @@ impl Transaction {
     /// Adds a recipient, if the checks accept it. After a refusal the transaction goes on. This may
     /// wait for DNS, the cluster or a next hop, or because a rule slows the client down.
     pub(crate) async fn rcpt(&mut self, mailbox: Mailbox, parameters: &RcptParameters) -> Result<(), RecipientRefused> {
-        let refused = match self.phase.refusal() {
-            Some(refused) => refused,
-            None => {
-                let added = contain(SCOPE, pin!(self.try_rcpt(mailbox, parameters))).await;
-                match added {
-                    Ok(added) => return added,
-                    Err(Panicked) => self.refuse_after_panic(),
-                }
-            }
-        };
-        Err(RecipientRefused { refused, rule: None })
-    }
-
-    async fn try_rcpt(&mut self, mailbox: Mailbox, parameters: &RcptParameters) -> Result<(), RecipientRefused> {
-        let given = mailbox.clone();
-        let added = self.add_recipient(mailbox, parameters).await;
+        if let Some(refused) = self.phase.refusal() {
+            return Err(RecipientRefused { refused, rule: None });
+        }
+        let added = contain(SCOPE, pin!(self.add_recipient(mailbox.clone(), parameters))).await;
+        let added = added.map_err(|Panicked| RecipientRefused { refused: self.refuse_after_panic(), rule: None })?;
         added.inspect_err(|RecipientRefused { refused, rule }| {
             let rule = rule.as_ref().map_or("", |rule| rule.name.as_str());
-            self.note_refused_recipient(given.as_given().to_owned(), &refused.reply, refused.why.as_str(), rule);
+            self.note_refused_recipient(mailbox.as_given().to_owned(), &refused.reply, refused.why.as_str(), rule);
         })
     }
 
@@ -343,10 +332,6 @@ impl Transaction {
 
     /// Ends a transaction whose content the transport itself has refused.
     pub(crate) fn abort(self, why: Refusal) {
-        self.record_abort(why);
-    }
-
-    fn record_abort(&self, why: Refusal) {
         let listener = self.envelope.client.listener.as_str();
         self.acceptor.metrics.refused(listener, why);
         accounting::log(&self.span, &self.envelope, "refused", None);

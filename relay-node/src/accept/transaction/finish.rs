@@ -21,11 +21,6 @@ impl Transaction {
     /// Runs the final checks and submits the message: it is durable, refused, or its fate is
     /// unknown.
     pub(crate) async fn finish(mut self) -> BodyOutcome {
-        self.conclude().await
-    }
-
-    /// Does the work of [`Self::finish`] for an owner that drops the transaction next, which saves moving it.
-    pub(in crate::accept) async fn conclude(&mut self) -> BodyOutcome {
         let started = Instant::now();
         if self.phase.body().is_some_and(|body| body.summary().needs_line_end()) {
             Box::pin(self.write(Bytes::from_static(b"\r\n"), None)).await;
@@ -80,9 +75,9 @@ impl Transaction {
     }
 
     /// Records a refusal that came while a stage in front still buffered the content.
-    fn refuse_without_body(&self, Refused { reply, why }: Refused) -> BodyOutcome {
+    fn refuse_without_body(self, Refused { reply, why }: Refused) -> BodyOutcome {
         self.note_refusal(None, &reply, why);
-        self.record_abort(why);
+        self.abort(why);
         BodyOutcome::Reply(reply)
     }
 

@@ -90,7 +90,7 @@ impl Connection {
 
     pub(super) async fn finish(&mut self) -> BodyOutcome {
         match self.transaction.take() {
-            Some(transaction) => Box::pin(transaction.finish()).await,
+            Some(stage) => Box::pin(stage.end().await.finish()).await,
             None => Transaction::lost(),
         }
     }
