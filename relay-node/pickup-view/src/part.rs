@@ -4,8 +4,8 @@
 //! because it has no limit on depth, and takes quadratic time for some multiparts and field values.
 use crate::{Omission, Omissions, continuations};
 use mail_parser::{MessageParser, MimeHeaders, decoders::base64::base64_decode};
-use sealane_content::{decode_field_text, decode_quoted_printable};
-use sealane_message::{Field, Header, Limits};
+use sealane_content::decode_quoted_printable;
+use sealane_message::{Field, Header, Limits, decode_field_text};
 use std::borrow::Cow;
 
 /// The fields that mail-parser reads.

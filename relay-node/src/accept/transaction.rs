@@ -18,7 +18,7 @@ use crate::metrics::Refusal;
 use bytes::Bytes;
 use late::LateRecipients;
 use phase::Phase;
-use sealane_content::decode_field_text;
+use sealane_message::decode_field_text;
 use sealane_runtime::{
     panics::{Panicked, Scope, contain, contain_sync},
     telemetry,

@@ -32,7 +32,6 @@ mod cms;
 mod crl_service;
 mod dates;
 mod digest;
-mod field_text;
 mod header_protection;
 mod keys;
 mod legacy_rsa;
@@ -59,7 +58,6 @@ pub use check::{
 pub use cms::signed_content;
 pub use crl_service::answer_revocation_request;
 pub use dates::expiring;
-pub use field_text::decode_field_text;
 pub use header_protection::is_signed_field;
 pub use manifest::{Attachment, Manifest};
 pub use mime::quoted_printable::decode as decode_quoted_printable;

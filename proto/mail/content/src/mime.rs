@@ -1,9 +1,9 @@
 //! Parses header fields, content types and parts in place (RFC 5322, RFC 2045, RFC 2046).
 pub(crate) mod quoted_printable;
 
-use crate::{base64, decode_field_text};
+use crate::base64;
 use sealane_message::multipart::{self, Delimiter};
-use sealane_message::{Header, Limits};
+use sealane_message::{Header, Limits, decode_field_text};
 use std::{borrow::Cow, iter};
 
 /// The maximum number of parts in one message. Real mail has at most a few hundred.

@@ -1,6 +1,5 @@
 //! The author of a message, as the history records it for the search.
-use sealane_content::decode_field_text;
-use sealane_message::{address, unfold};
+use sealane_message::{address, decode_field_text, unfold};
 use sealane_types::{Mailbox, subject_text};
 
 /// Maximum bytes of a display name that are kept.

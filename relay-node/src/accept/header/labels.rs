@@ -1,8 +1,7 @@
 //! What the events of a message repeat: its tags, and for webhooks the addresses in From and To.
 use super::{Summary, author::is_plain, scan::MAX_LIST_BYTES};
 use crate::accept::envelope::Envelope;
-use sealane_content::decode_field_text;
-use sealane_message::{Header, address, unfold};
+use sealane_message::{Header, address, decode_field_text, unfold};
 use sealane_policy::PolicySnapshot;
 use sealane_runtime::panics::{Scope, contain_sync};
 use sealane_ses::{Label, Labels, Mail};

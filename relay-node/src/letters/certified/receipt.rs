@@ -1,12 +1,12 @@
 //! The receipt that is mailed to the sender of an accepted message.
 use super::{Certifier, keys};
 use crate::letters::addressing::{Addressing, mailer_daemon};
-use sealane_content::{ContentFormat, decode_field_text};
+use sealane_content::ContentFormat;
 use sealane_evidence::{
     certified::{DomainAnswer, MailboxAnswer, Offer},
     sha256,
 };
-use sealane_message::Header;
+use sealane_message::{Header, decode_field_text};
 use sealane_policy::{Addressed, PolicySnapshot};
 use sealane_runtime::blocking;
 use sealane_types::MessageId;

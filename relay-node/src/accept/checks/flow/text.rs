@@ -1,6 +1,6 @@
 //! Unstructured text in a header field, with its encoded-words (RFC 2047).
 use data_encoding::BASE64;
-pub(crate) use sealane_content::decode_field_text as decode;
+pub(crate) use sealane_message::decode_field_text as decode;
 
 /// The bytes of text in one encoded-word. It then has 60 characters, and fits on a line of 76 behind
 /// a usual field name (RFC 2047 section 2).

@@ -1,6 +1,6 @@
 //! Decodes the unstructured text of a header field, with its encoded-words (RFC 2047).
+use crate::unfold;
 use mail_parser::parsers::MessageStream;
-use sealane_message::unfold;
 
 /// Returns the text of a field's value as a mail program shows it.
 pub fn decode_field_text(value: &[u8]) -> String {
