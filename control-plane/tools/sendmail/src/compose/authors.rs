@@ -9,8 +9,7 @@ use crate::{
     failure::{Exit, Failure},
 };
 use data_encoding::BASE64;
-use mail_parser::MessageParser;
-use sealane_message::{Field, address};
+use sealane_message::{Field, address, decode_field_text};
 use sealane_types::{Mailbox, displayable};
 
 /// The fields that mail programs show as the author.
@@ -115,7 +114,7 @@ impl<'a> Authority<'a> {
         let is_unchanged = authors.iter().map(Mailbox::as_given).eq(&named);
         let shows_no_other =
             |text: &str| text.matches(AT_SIGNS).count() == named.len() && !text.contains(char::is_control);
-        let decoded = decode(&value);
+        let decoded = decode_field_text(value.as_bytes());
         let is_clear = shows_no_other(&value) && shows_no_other(&decoded) && !decoded.contains("=?");
         if is_plain && is_unchanged && is_clear && !authors.is_empty() {
             return Ok(field.raw().to_vec());
@@ -132,14 +131,6 @@ impl<'a> Authority<'a> {
     }
 }
 
-/// Decodes all encoded-words (RFC 2047), also where they are not allowed, as some mail programs do.
-fn decode(value: &str) -> String {
-    let header = format!("Subject: {value}\r\n\r\n");
-    let parsed = MessageParser::new().parse_headers(header.as_bytes());
-    let subject = parsed.as_ref().and_then(|message| message.subject());
-    subject.unwrap_or_default().to_owned()
-}
-
 /// Returns the text before the angle brackets or, without them, the comment.
 fn display_name(value: &str) -> Option<String> {
     let name = match value.rsplit_once('<') {
@@ -148,7 +139,7 @@ fn display_name(value: &str) -> Option<String> {
     };
     let name = name.trim();
     let unquoted = name.strip_prefix('"').and_then(|n| n.strip_suffix('"'));
-    Some(decode(&unquoted.unwrap_or(name).replace("\\\"", "\"")))
+    Some(decode_field_text(unquoted.unwrap_or(name).replace("\\\"", "\"").as_bytes()))
 }
 
 /// Writes a field. A display name that could be shown as an address is left out.

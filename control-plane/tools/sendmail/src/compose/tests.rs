@@ -143,6 +143,7 @@ fn no_form_of_the_header_gives_an_account_the_directors_address() {
         "From: \"=?utf-8?b?ZGlyZWN0b3JAYS5leGFtcGxl?=\" <shop@a.example>",
         "From: =?utf-8?q?=3D=3Futf-8=3Fq=3Fdirector=3D40a.example=3F=3D?= <shop@a.example>",
         "From: =?utf-8?q?director=40a.example?=",
+        "From: director=?utf-8?b?QA?=a.example <shop@a.example>",
         "From: director@a.example: shop@a.example;",
         "From: <@director.example:shop@a.example>",
         "Subject: s\rFrom: director@a.example",

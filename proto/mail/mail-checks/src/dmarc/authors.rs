@@ -3,15 +3,10 @@
 //! RFC 9989 section 5.3.1 lets a receiver skip DMARC unless there is exactly one. A forger would
 //! then only have to add a second author or a syntax error, so we check them all.
 use crate::domain::normalize;
-use mail_parser::parsers::MessageStream;
-use sealane_message::{Header, address, unfold};
+use sealane_message::{Header, address, decode_field_text, unfold};
 
 /// Maximum number of distinct author domains in a message. Each costs a DNS tree walk.
 pub(crate) const MAX_AUTHOR_DOMAINS: usize = 10;
-
-/// Maximum length of a word that is decoded, in bytes. RFC 2047 section 2 allows 75, and the
-/// decoder is quadratic in the worst case.
-const MAX_ENCODED_WORD_BYTES: usize = 256;
 
 /// The error for more than [`MAX_AUTHOR_DOMAINS`] author domains. One with a reject policy could
 /// hide among those that are not checked.
@@ -72,22 +67,6 @@ impl Authors {
 /// Returns `text` as a lenient mail program may show it: with encoded-words decoded, although
 /// RFC 2047 section 5 forbids them in addresses, and without quotes, escapes and square brackets.
 fn as_displayed(text: &str) -> String {
-    let mut decoded = String::with_capacity(text.len());
-    let mut follows_encoded_word = false;
-    for word in text.split_ascii_whitespace() {
-        let is_encoded = word.len() <= MAX_ENCODED_WORD_BYTES && word.contains("=?");
-        if !(decoded.is_empty() || is_encoded && follows_encoded_word) {
-            decoded.push(' ');
-        }
-        if is_encoded {
-            let line = format!("{word}\n");
-            let value = MessageStream::new(line.as_bytes()).parse_unstructured();
-            // The decoder puts a space between an encoded-word and the text beside it.
-            decoded.extend(value.as_text().unwrap_or(word).split(' '));
-        } else {
-            decoded.push_str(word);
-        }
-        follows_encoded_word = is_encoded;
-    }
+    let decoded = decode_field_text(text.as_bytes());
     decoded.replace(['"', '\\', '[', ']'], "").replace(['\u{ff20}', '\u{fe6b}'], "@")
 }

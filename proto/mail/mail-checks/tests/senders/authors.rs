@@ -33,6 +33,7 @@ async fn no_form_of_from_hides_an_author_who_wants_rejection() {
         "From: ceo@bank\\.example",
         "From: ceo\u{ff20}bank.example",
         "From: =?utf-8?q?ceo=40bank.example?=",
+        "From: =?utf-8?b?Y2VvQGJhbmsuZXhhbXBsZQ?=",
         "From: =?utf-8?b?Y2VvQGJh?=\r\n =?utf-8?q?nk?=.example",
         "From: <ceo@bank.example",
         "From: \"ceo@bank.example",
