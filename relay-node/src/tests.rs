@@ -6,6 +6,7 @@ mod generated;
 mod judges;
 mod model;
 mod readable;
+mod repairs;
 mod rewrites;
 mod structure;
 mod tenant;

@@ -30,6 +30,8 @@ pub struct Mail {
     pub needs_smtputf8: bool,
     /// The labels for the entry record.
     pub labels: Labels,
+    /// The number of the first line of the given header that is no field.
+    pub broken_line: Option<usize>,
 }
 
 /// The limits of a relay that apply to every message.
@@ -80,12 +82,14 @@ impl Mail {
         let mut mailboxes = shown.chain(sender.mailbox()).chain(&recipients);
         let needs_smtputf8 = mailboxes.any(Mailbox::is_international);
         let header_length = header.as_bytes().len();
-        let edited = edit(&header, from.as_slice(), &reply_to);
+        let broken = header.broken_line();
+        let broken_line = broken.map(|line| line.number);
+        let edited = edit(&header, from.as_slice(), &reply_to, broken.and_then(|line| line.cut_bcc));
         if edited != header.as_bytes() {
             content.reserve_exact(edited.len().saturating_sub(header_length));
             content.splice(..header_length, edited);
         }
-        Ok(Box::new(Self { sender, return_path, recipients, content, needs_smtputf8, labels }))
+        Ok(Box::new(Self { sender, return_path, recipients, content, needs_smtputf8, labels, broken_line }))
     }
 
     /// Whether the client has given the message a Message-ID.
@@ -178,8 +182,8 @@ fn recipients<'a, 't: 'a>(
 }
 
 /// Returns the fields to deliver. `from` is added only to a header that lacks the field, while
-/// `reply_to` replaces it.
-fn edit(header: &Header<'_>, from: &[Address<'_>], reply_to: &[Address<'_>]) -> Vec<u8> {
+/// `reply_to` replaces it. A `cut_bcc` stays, so that the transaction recognises the rest of its list.
+fn edit(header: &Header<'_>, from: &[Address<'_>], reply_to: &[Address<'_>], cut_bcc: Option<Field<'_>>) -> Vec<u8> {
     let mut edited = Vec::with_capacity(header.as_bytes().len());
     if header.first("From").is_none() {
         address::write_field(&mut edited, "From", from);
@@ -189,7 +193,9 @@ fn edit(header: &Header<'_>, from: &[Address<'_>], reply_to: &[Address<'_>]) -> 
         let resembles = |name: &str| field.value_if_resembles(name).is_some();
         REMOVED.into_iter().chain(PARAMETER_FIELDS).any(resembles) || (!reply_to.is_empty() && field.is("Reply-To"))
     };
-    for field in header.fields().filter(|field| !is_removed(field)) {
+    for field in
+        header.fields().filter(|field| !is_removed(field) || cut_bcc.is_some_and(|bcc| bcc.raw() == field.raw()))
+    {
         edited.extend_from_slice(field.raw());
     }
     edited

@@ -27,6 +27,7 @@ mod plan;
 mod queue_space;
 mod quota;
 mod relay;
+mod repair;
 mod reports;
 mod results;
 mod srs;
@@ -163,6 +164,8 @@ ordered_checks! {
     own_results: own_results::OwnResults,
     // Flow rules edit first, so that Content rules judge the message as it will leave.
     flow: flow::FlowRules,
+    // This follows the Flow rules, because an author may require encryption for a copy.
+    repair: repair::Repair,
     // No edit follows this, so that a signature which a hook adds here stays valid.
     hooks_after_flow: hooks::AfterFlow,
     srs: srs::SrsAuthors,

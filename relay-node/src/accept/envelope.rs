@@ -78,6 +78,8 @@ pub(super) struct Envelope {
     pub(super) labels: Option<Box<v1::MessageLabels>>,
     /// The idempotency key that such a client has chosen.
     pub(super) key: Option<Box<IdempotencyKey>>,
+    /// The number that the header's first line that is no field had in such a client's request.
+    pub(super) broken_line: Option<usize>,
 }
 
 impl Envelope {
@@ -104,6 +106,7 @@ impl Envelope {
             access_rules: BTreeSet::new(),
             labels: None,
             key: None,
+            broken_line: None,
         }
     }
 

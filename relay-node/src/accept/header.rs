@@ -1,6 +1,7 @@
 //! The header of an incoming message: what is read from it, removed from it and added to it.
 pub(super) mod author;
 pub(super) mod authserv_id;
+mod displaced;
 mod filter;
 pub(crate) mod labels;
 mod loop_mark;
@@ -11,6 +12,8 @@ mod scan;
 #[cfg(test)]
 mod tests;
 
+pub(super) use displaced::DisplacedFields;
+pub(super) use filter::REQUEST_FIELD;
 pub(crate) use loop_mark::LoopMarks;
 pub(super) use prefix::Prefix;
 pub(super) use scan::Field;
@@ -54,6 +57,22 @@ impl Summary {
     /// Whether the message needs one more CRLF at its end, for its repair to be complete.
     pub(super) fn needs_line_end(&self) -> bool {
         self.filter.needs_line_end()
+    }
+
+    /// Returns the number of the line at which a repair has ended the header.
+    pub(super) fn broken_line(&self) -> Option<usize> {
+        self.filter.broken_line
+    }
+
+    /// Whether that line continues the list in a Bcc field.
+    pub(super) fn cuts_bcc(&self) -> bool {
+        self.filter.cuts_bcc
+    }
+
+    /// Returns what lies below the broken line of the bytes that `scan` has last returned, if there is such a line. Up
+    /// to its first empty line, this text was written as a part of the header.
+    pub(super) fn displaced<'a>(&self, scanned: &'a [u8]) -> Option<&'a [u8]> {
+        self.broken_line().and(scanned.get(self.fields.last_header_bytes..))
     }
 
     /// Reads the next bytes of the message, and returns them without the fields that must not be

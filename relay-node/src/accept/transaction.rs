@@ -314,6 +314,11 @@ impl Transaction {
         self.envelope.labels = Some(Box::new(labels));
     }
 
+    /// Gives the number under which a refusal names the broken line of a header that the transport has edited.
+    pub(crate) fn set_broken_line(&mut self, number: Option<usize>) {
+        self.envelope.broken_line = number;
+    }
+
     /// Returns the event of the recipient that was just refused, if `skipSuppressed` leaves it to the
     /// transport to record it.
     pub(crate) fn take_skipped(&mut self) -> Option<Box<sealane_wire::v1::Event>> {

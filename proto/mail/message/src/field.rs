@@ -1,5 +1,5 @@
 //! The fields of a header, as views into the message.
-use crate::Line;
+use crate::{Line, repair::BYTE_ORDER_MARK};
 use memchr::memchr_iter;
 
 /// A field with its continuation lines, or a malformed line with those that continue it.
@@ -62,7 +62,7 @@ impl<'a> Field<'a> {
             return self.is(name).then(|| self.value());
         }
         let (before, rest) = self.value().split_at(memchr::memchr(b':', self.value())?);
-        let before = before.strip_prefix(b"\xef\xbb\xbf").unwrap_or(before);
+        let before = before.strip_prefix(BYTE_ORDER_MARK).unwrap_or(before);
         let visible = before.iter().filter(|b| **b > b' ' && **b != 0x7f);
         let wanted = name.bytes().map(|b| b.to_ascii_lowercase());
         let is_same = visible.map(u8::to_ascii_lowercase).eq(wanted);

@@ -21,7 +21,8 @@
 //! - A field begins with a name of printable ASCII, optional spaces or tabs (RFC 5322 section 4.5),
 //!   and a colon within the first [`MAX_NAME_BYTES`] bytes.
 //! - Any other line begins a *malformed* field. It has no name and does not end the header. Some
-//!   mail programs do end the header there: see [`Field::is_malformed`].
+//!   mail programs do end the header there: see [`Field::is_malformed`]. So does the repair of a submitter's own
+//!   mail, which must first check the fields below that [`BrokenLine`].
 //!
 //! # Cost
 //!
@@ -35,6 +36,7 @@ mod field_text;
 mod header;
 mod line;
 pub mod multipart;
+mod repair;
 mod scanner;
 
 pub use buffer::HeaderBuffer;
@@ -43,4 +45,5 @@ pub use field::{Field, Fields, unfold};
 pub use field_text::decode_field_text;
 pub use header::{Header, Limits, TooLarge};
 pub use line::{Line, MAX_NAME_BYTES};
+pub use repair::{BCC_FIELDS, BROKEN_LINE_FIELD, BrokenLine, broken_line_refusal, byte_order_mark};
 pub use scanner::{Event, Scanner};

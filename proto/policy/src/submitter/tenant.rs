@@ -158,6 +158,13 @@ impl Tenants {
         found.map(|(name, _)| name.as_str())
     }
 
+    /// Returns the names of the fields that prove a tenant in a message of `submitter`. An id is public, so it counts
+    /// only in the mail of the tenant that it proves.
+    pub fn proof_fields<'a>(&self, submitter: Option<&str>) -> impl Iterator<Item = &'a str> + use<'a> {
+        let has_id = submitter.and_then(|name| self.0.get(name)).is_some_and(|tenant| !tenant.id.is_empty());
+        [TENANT_SECRET_FIELD].into_iter().chain(has_id.then_some(ID_FIELD))
+    }
+
     /// Whether a message of the tenant `submitter` may have been written elsewhere.
     pub fn is_forwarded(&self, submitter: &str, sender: &ReversePath, fields: &TenantFields) -> bool {
         self.0.get(submitter).is_some_and(|Tenant { provider, .. }| {

@@ -5,6 +5,7 @@
 //! are committed with the message, so they wait for its end, however large it is.
 mod author;
 mod decrypted;
+mod displaced;
 mod edits;
 mod fields;
 mod subject;
@@ -18,7 +19,7 @@ use super::{
     content::{self, DemandedSignature},
 };
 use crate::{
-    accept::{Refused, envelope::Recipient},
+    accept::{Refused, envelope::Recipient, header::DisplacedFields},
     metrics::Refusal,
 };
 use bytes::Bytes;
@@ -61,6 +62,7 @@ impl Check for FlowRules {
     async fn stream(&mut self, _: Context<'_>, chunk: &Chunk<'_>) -> Result<(), Refused> {
         if let Some(run) = &mut self.run {
             *run.message.size.get_or_insert(0) += chunk.received.len() as u64;
+            run.collect_displaced(chunk);
         }
         Ok(())
     }
@@ -122,6 +124,8 @@ struct Run {
     subject_prefix: String,
     /// The actions that were left out to preserve protection.
     withheld: Vec<&'static str>,
+    /// `None` unless the header has been repaired.
+    displaced: Option<DisplacedFields>,
 }
 
 impl Run {
@@ -143,6 +147,7 @@ impl Run {
                 rewrite: Rewrite::default(),
                 subject_prefix: String::new(),
                 withheld: Vec::new(),
+                displaced: None,
             })
         })
     }
@@ -221,7 +226,9 @@ impl Run {
 
     async fn finish(&mut self, cx: Context<'_>, message: &mut Message<'_>) -> Result<Verdict, Refused> {
         let results = message.results.sender.as_ref().map(|facts| facts.named());
-        let matches = self.matches(|_| true, results.as_ref().map_or(&[], |all| all))?;
+        let results: &[_] = results.as_ref().map_or(&[], |all| all);
+        let matches = self.matches(|_| true, results)?;
+        self.check_displaced(cx, message.summary, &matches, results, &mut message.results.refusing_rule)?;
         if matches.is_empty() {
             return Ok(Verdict::Accept);
         }

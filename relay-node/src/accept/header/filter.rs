@@ -7,15 +7,17 @@
 //!   signed mail (`message_drop_headers`).
 //! - The `Certified-Delivery` field, which is an instruction to this relay. It has an effect only
 //!   in submissions.
+//! - The field with which `sendmail` reports its own repair, in submissions.
 //! - Optionally, Authentication-Results fields that bear our name.
 //! - Optionally, the fields that are parameters for Amazon SES.
 //!
 //! It can also repair a header, as Postfix's cleanup(8) does: it ends the header at the first line that is no field,
 //! and adds a missing From field. The next hop would otherwise make such a repair, and break our signatures.
+//! The `repair` check reads what this displaces into the body.
 use super::authserv_id;
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use memchr::memchr;
-use sealane_message::{Fields, Line, MAX_NAME_BYTES};
+use sealane_message::{BCC_FIELDS, BROKEN_LINE_FIELD, Fields, Line, MAX_NAME_BYTES, byte_order_mark};
 use sealane_ses::PARAMETER_FIELDS;
 use std::{mem, sync::Arc};
 
@@ -39,9 +41,19 @@ pub(crate) struct HeaderFilter {
     /// The From field to add at the end of the header, or an empty text if none is needed. `None` unless the header is
     /// repaired.
     pub(super) missing_author: Option<String>,
+    /// The number of complete lines so far, including those that were removed.
+    lines: usize,
+    /// The field in which `sendmail` names the line of its repair, as captured so far.
+    reported_repair: Vec<u8>,
+    /// Whether the last line belongs to a removed field, and ends in a comma.
+    is_in_bcc_list: bool,
+    /// The number of the line at which we or `sendmail` have ended the header.
+    pub(super) broken_line: Option<usize>,
+    /// Whether that line continues the list in a Bcc field.
+    pub(super) cuts_bcc: bool,
 }
 
-/// The maximum number of bytes that are captured of the Certified-Delivery field.
+/// The maximum number of bytes that are captured of the Certified-Delivery field, and of that of `sendmail`.
 const MAX_REQUEST_BYTES: usize = 100;
 /// The same for the fields for SES. It is well above the limit of labels, so a cut list of tags is invalid.
 const MAX_SES_BYTES: usize = 16 << 10;
@@ -65,6 +77,8 @@ enum LineAction {
     Capture,
     /// Likewise, a field for SES.
     CaptureSes,
+    /// Likewise, the field of `sendmail`.
+    CaptureRepair,
     /// An mbox separator: it is removed, and the message proper begins after it.
     RemoveSeparator,
 }
@@ -80,6 +94,11 @@ impl HeaderFilter {
             own_name: None,
             ses_fields: None,
             missing_author: None,
+            lines: 0,
+            reported_repair: Vec::new(),
+            is_in_bcc_list: false,
+            broken_line: None,
+            cuts_bcc: false,
         }
     }
 
@@ -111,13 +130,20 @@ impl HeaderFilter {
         if self.position == Position::Body {
             return bytes;
         }
-        let bytes = if self.held.is_empty() {
+        let mut bytes = if self.held.is_empty() {
             bytes
         } else {
             let mut joined = mem::take(&mut self.held);
             joined.extend_from_slice(&bytes);
             joined.freeze()
         };
+        if self.missing_author.is_some() && self.lines == 0 && matches!(self.position, Position::LineStart(_)) {
+            let Some(length) = byte_order_mark(&bytes) else {
+                self.held.extend_from_slice(&bytes);
+                return Bytes::new();
+            };
+            bytes.advance(length);
+        }
         // The output for `bytes[..i]` is `left` followed by `bytes[from..i]`.
         let mut left = BytesMut::new();
         let mut from = 0;
@@ -132,18 +158,17 @@ impl HeaderFilter {
                         break;
                     };
                     self.position = position;
-                    if let Some(author) = &mut self.missing_author {
-                        if position == Position::Body {
-                            let is_empty = matches!(Line::classify(rest), Some(Line::Empty { .. }));
-                            let added = mem::take(author) + if is_empty { "" } else { "\r\n" };
-                            if !added.is_empty() {
-                                left.extend_from_slice(&bytes[from..i]);
-                                left.extend_from_slice(added.as_bytes());
-                                from = i;
-                            }
-                        } else if Line::begins_field(rest, "From") == Some(true) {
-                            author.clear();
+                    if position == Position::Body {
+                        let added = self.end_header(rest);
+                        if !added.is_empty() {
+                            left.extend_from_slice(&bytes[from..i]);
+                            left.extend_from_slice(added.as_bytes());
+                            from = i;
                         }
+                    } else if let Some(author) = &mut self.missing_author
+                        && Line::begins_field(rest, "From") == Some(true)
+                    {
+                        author.clear();
                     }
                     if matches!(position, Position::Line(action) if action != LineAction::Keep) {
                         left.extend_from_slice(&bytes[from..i]);
@@ -153,19 +178,12 @@ impl HeaderFilter {
                 Position::Line(action) => {
                     let end = memchr(b'\n', rest);
                     i = end.map_or(bytes.len(), |n| i + n + 1);
-                    if action == LineAction::Capture && self.blind_copies {
-                        let room = MAX_REQUEST_BYTES.saturating_sub(self.certified_request.len());
-                        let line = rest.get(..end.unwrap_or(rest.len()));
-                        self.certified_request.extend(line.unwrap_or_default().iter().take(room));
-                    }
-                    if let (LineAction::CaptureSes, Some(fields)) = (action, &mut self.ses_fields) {
-                        let room = MAX_SES_BYTES.saturating_sub(fields.len());
-                        fields.extend(rest.iter().take(end.map_or(room, |n| room.min(n + 1))));
-                    }
+                    self.capture(action, &rest[..end.map_or(rest.len(), |n| n + 1)]);
                     if action != LineAction::Keep {
                         from = i;
                     }
                     if end.is_some() {
+                        self.lines += 1;
                         self.position = Position::LineStart(action);
                     }
                 }
@@ -176,6 +194,35 @@ impl HeaderFilter {
         }
         left.extend_from_slice(&bytes[from..i]);
         left.freeze()
+    }
+
+    /// Records what is needed of the next bytes of a line, which may end with them.
+    fn capture(&mut self, action: LineAction, bytes: &[u8]) {
+        if let Some(last) = bytes.trim_ascii_end().last() {
+            self.is_in_bcc_list = action == LineAction::Remove && *last == b',';
+        }
+        let unfolded = bytes.strip_suffix(b"\n").unwrap_or(bytes);
+        let (captured, bytes, limit) = match (action, &mut self.ses_fields) {
+            (LineAction::Capture, _) if self.blind_copies => (&mut self.certified_request, unfolded, MAX_REQUEST_BYTES),
+            (LineAction::CaptureRepair, _) => (&mut self.reported_repair, bytes, MAX_REQUEST_BYTES),
+            (LineAction::CaptureSes, Some(fields)) => (fields, bytes, MAX_SES_BYTES),
+            _ => return,
+        };
+        let room = limit.saturating_sub(captured.len());
+        captured.extend(bytes.iter().take(room));
+    }
+
+    /// Ends the header before the line that begins with `start`, and returns what the repair inserts there.
+    fn end_header(&mut self, start: &[u8]) -> String {
+        let mut added = self.missing_author.as_mut().map(mem::take).unwrap_or_default();
+        if matches!(Line::classify(start), Some(Line::Empty { .. })) {
+            self.broken_line = Fields::new(&self.reported_repair).next().and_then(|field| field.text().parse().ok());
+        } else {
+            self.broken_line = Some(self.lines + 1);
+            self.cuts_bcc = self.is_in_bcc_list;
+            added.push_str("\r\n");
+        }
+        added
     }
 
     /// Whether the message has ended in a header whose repair is not complete.
@@ -199,9 +246,7 @@ impl HeaderFilter {
         // cause buffering.
         match Line::classify(start.get(..2).unwrap_or(start)) {
             Some(Line::Empty { .. }) => return Some(Position::Body),
-            Some(Line::Continuation)
-                if matches!(before, LineAction::Remove | LineAction::Capture | LineAction::CaptureSes) =>
-            {
+            Some(Line::Continuation) if !matches!(before, LineAction::Keep | LineAction::RemoveSeparator) => {
                 return Some(Position::Line(before));
             }
             None if start == b"\r" => return None,
@@ -212,6 +257,7 @@ impl HeaderFilter {
         }
         let blind: &[&str] = if self.blind_copies { &BCC_FIELDS } else { &[] };
         let removed = blind.iter().map(|name| (*name, LineAction::Remove));
+        let removed = removed.chain(self.blind_copies.then_some((BROKEN_LINE_FIELD, LineAction::CaptureRepair)));
         let for_ses: &[&str] = if self.ses_fields.is_some() { &PARAMETER_FIELDS } else { &[] };
         let removed = removed.chain(for_ses.iter().map(|name| (*name, LineAction::CaptureSes)));
         for (name, action) in removed.chain([(REQUEST_FIELD, LineAction::Capture)]) {
@@ -257,10 +303,8 @@ fn is_mbox_separator(start: &[u8]) -> Option<bool> {
     Line::begins_field(line, "From").map(|is_field| !is_field)
 }
 
-/// The header fields that name blind-copy recipients.
-const BCC_FIELDS: [&str; 2] = ["bcc", "resent-bcc"];
 /// The field with which a submission asks for certified delivery.
-const REQUEST_FIELD: &str = "certified-delivery";
+pub(in crate::accept) const REQUEST_FIELD: &str = "Certified-Delivery";
 
 #[cfg(test)]
 mod tests {
@@ -312,8 +356,20 @@ mod tests {
             ("To: a\r\nBcc: b\r\n\r\nFrom: c\r\n", "To: a\r\nFrom: s\r\n\r\nFrom: c\r\n"),
             ("From: a\r\nDisk full: sda\r\nTo: b\r\n", "From: a\r\n\r\nDisk full: sda\r\nTo: b\r\n"),
             ("From root Mon\r\nHello\r\n", "From: s\r\n\r\nHello\r\n"),
+            ("\u{feff}Bcc: a\r\nFrom: b\r\n\r\n", "From: b\r\n\r\n"),
+            ("\u{feff}Hello\r\n", "From: s\r\n\r\n\u{feff}Hello\r\n"),
+            ("Bcc: a,\r\n b, \r\nc\r\n", "From: s\r\n\r\nc\r\n"),
+            ("Bcc: a,\r\nCc: b,\r\nc\r\n", "Cc: b,\r\nFrom: s\r\n\r\nc\r\n"),
         ] {
             assert_eq!(left(repairing, text), expected);
+            // `sendmail` and the HTTP API have the whole message, and must find the same line.
+            let mut filter = repairing();
+            text.bytes().for_each(|byte| drop(filter.pass(Bytes::from(vec![byte]))));
+            let whole = &text.as_bytes()[byte_order_mark(text.as_bytes()).unwrap_or(0)..];
+            let broken = sealane_message::Header::parse(whole).broken_line();
+            let separators = usize::from(text.starts_with("From root"));
+            assert_eq!(filter.broken_line, broken.map(|line| line.number + separators), "{text:?}");
+            assert_eq!(filter.cuts_bcc, broken.is_some_and(|line| line.cut_bcc.is_some()), "{text:?}");
         }
     }
 

@@ -57,6 +57,8 @@ pub(crate) struct HeaderScan {
     scanner: Scanner,
     found: Found,
     is_eight_bit: bool,
+    /// How many of the bytes that were fed last belong to the header.
+    pub(super) last_header_bytes: usize,
 }
 
 #[derive(Debug, Default)]
@@ -91,7 +93,7 @@ struct TransportOptions {
 
 impl HeaderScan {
     pub(crate) fn new() -> Self {
-        Self { scanner: Scanner::default(), found: Found::default(), is_eight_bit: false }
+        Self { scanner: Scanner::default(), found: Found::default(), is_eight_bit: false, last_header_bytes: 0 }
     }
 
     /// Keeps the subject too. This must be called before the first bytes are fed.
@@ -124,6 +126,7 @@ impl HeaderScan {
         let body = self.scanner.push(bytes, |event| self.found.record(event));
         let (header, _) = bytes.split_at(bytes.len() - body.len());
         self.is_eight_bit |= !header.is_ascii();
+        self.last_header_bytes = header.len();
     }
 
     /// Returns the first Message-ID as [`message_id_field`] normalizes it, or an empty string if

@@ -142,6 +142,7 @@ impl Api {
         if let Some(labels) = labels::of_request(policy, mail) {
             transaction.set_labels(labels);
         }
+        transaction.set_broken_line(mail.broken_line);
         if let Some(key) = key {
             transaction.set_idempotency_key(key);
         }

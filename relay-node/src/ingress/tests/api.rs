@@ -116,6 +116,21 @@ async fn one_refused_address_refuses_the_request_and_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_broken_header_is_refused_with_the_number_that_its_line_has_in_the_request() {
+    let relay = relay_with_key(Kind::Durable).await;
+    let mut client = connect(&relay).await;
+    for (message, named) in
+        [("Bcc: a\nBcc: b\nCc: c,\nd\nCertified-Delivery: request\n", "line 4,"), ("Bcc: a,\nb\n", "line 2,")]
+    {
+        let response = client.post(&raw(message.as_bytes())).await;
+        assert!(response.status == 400 && response.body.contains(named), "{response:?}");
+    }
+    // The API removes a Bcc field wherever it stands, so none is left to displace.
+    assert_eq!(client.post(&raw(b"Cc: c,\nd\nBcc: eve@far.example\n")).await.status, 200);
+    assert!(relay.kept.lock().unwrap().pop().unwrap().1.ends_with(b"Cc: c,\r\n\r\nd\r\n"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn what_the_head_shows_is_refused_without_waiting_for_the_body() {
     let relay = relay_with_key(Kind::Durable).await;
     for (secret, more, status) in [

@@ -1,10 +1,12 @@
 //! Stores with an envelope the content protection that its recipients are owed. `authors` are the domains
 //! in the From field: after all edits, and then before them.
 use super::Draft;
-use crate::{ContentRule, Entitlements, FinalRecipient, Mail, PolicySnapshot, ProtectionPlan, plan::AddressGraph};
+use crate::{
+    ContentRule, Encryption, Entitlements, FinalRecipient, Mail, PolicySnapshot, ProtectionPlan, plan::AddressGraph,
+};
 use sealane_records::v1;
 use sealane_types::{DomainName, Mailbox, Reply, ReversePath};
-use std::slice;
+use std::{iter, slice};
 
 impl Draft {
     /// Whether the relay signs or encrypts the message, before any Flow rule has acted on it.
@@ -22,6 +24,24 @@ impl Draft {
         let sender = self.sender.mailbox().and_then(Mailbox::domain);
         authors.retain(|author| is_other(author) && policy.requires_encryption_of(author));
         (sender.is_some_and(is_other) || !authors.is_empty()) && self.is_protected(policy, &authors)
+    }
+
+    /// Whether any recipient would be owed more encryption if the message had these `further` authors.
+    pub fn authors_add_encryption(
+        &self,
+        policy: &PolicySnapshot,
+        authors: &[DomainName],
+        further: &[DomainName],
+        envelope: &v1::Envelope,
+    ) -> bool {
+        let sender = self.final_sender(envelope);
+        let owed = |authors: &[DomainName]| -> Vec<_> {
+            let plan = policy.plan_protection(&self.mail(&sender, authors, envelope));
+            let levels = plan.into_iter().flat_map(|plan| plan.owed).map(|owed| owed.encryption);
+            levels.chain(iter::repeat(Encryption::Never)).take(envelope.recipients.len()).collect()
+        };
+        !further.is_empty()
+            && iter::zip(owed(authors), owed(&[authors, further].concat())).any(|(without, with)| with > without)
     }
 
     /// Refuses a message that has to be encrypted or signed on request, if no Protection document can do that.
