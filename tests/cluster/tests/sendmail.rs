@@ -162,6 +162,30 @@ async fn sendmail_keeps_mail_while_the_relay_is_down_and_submits_it_once() -> Re
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn sendmail_keeps_mail_as_refused_whose_repair_would_lose_a_hold_or_reveal_bcc() -> Result<()> {
+    let machine = Machine::start().await?;
+    let submitter = fs::read_to_string(machine.folder.join("etc/sealane/sendmail-submitter.yaml"))?;
+    let rule = "kind: Flow\nname: f\nrules: [{ name: r, if: \"subject == 'secret'\", hold: Look }]";
+    machine.cluster.apply_policy_and_wait(&format!("{submitter}\n---\n{rule}\n")).await?;
+    let socket = UnixListener::bind(machine.folder.join("socket"))?;
+    let _service = machine.serve(&socket)?;
+    machine.send(&["-t"], "To: root\nX-List: a,\nb\nSubject: secret\n\nHello\n", 0)?;
+    machine.mailq_shows("(refused: 550 5.6.0 The header breaks off at line 3,").await?;
+    machine.send(&CRON, "X-List: a,\nb\nBcc: secret@remote.example\n\nHello\n", 0)?;
+    machine.mailq_shows("(refused: The header breaks off at line 2,").await?;
+    machine.send(&CRON, "Subject: Cron\nDisk full: sda\n", 0)?;
+    wait::until("two notices and the repaired message", TIMEOUT, || async {
+        let delivered = machine.delivered().await?;
+        let is_repaired = |text: &String| text.ends_with("\r\n\r\nDisk full: sda\r\n") && !text.contains("Broken-Line");
+        ensure!(delivered.len() == 3 && delivered.iter().any(is_repaired), "{delivered:?}");
+        ensure!(!delivered.concat().contains("secret"), "{delivered:?}");
+        Ok(())
+    })
+    .await?;
+    machine.cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn without_a_spool_the_exit_code_of_sendmail_is_the_relays_answer() -> Result<()> {
     let mut machine = Machine::start().await?;
     machine.send(&["-t", "-i"], "To: root@mx.clinic.example\n\nDirect\n", 0)?;

@@ -4,6 +4,9 @@
 //! 2. `authors` decides the envelope sender, From and Sender.
 //! 3. `aliases` expands the recipients.
 //! 4. The header loses Bcc, and gets Received and whichever of From, Date and Message-ID it lacks.
+//!
+//! A line that is no field ends the header, so that no From field below it escapes step 2. Only a relay knows whether
+//! its rules need one of those fields, so a field of ours names that line.
 mod address_list;
 mod aliases;
 mod authors;
@@ -22,15 +25,15 @@ use crate::{
     failure::{Exit, Failure},
 };
 use authors::Authority;
-use sealane_message::Field;
+use sealane_message::{BROKEN_LINE_FIELD, Field, Header};
 use sealane_types::{MAX_RECIPIENTS, Mailbox, Notify, Returned};
 use serde::{Deserialize, Serialize};
 use std::{io, path::Path};
 
 /// Maximum length of ENVID in bytes (RFC 3461 section 4.4).
 const MAX_ENVID_BYTES: usize = 100;
-/// The fields that Postfix drops by default too (`message_drop_headers`).
-const DROPPED: [&str; 4] = ["Bcc", "Resent-Bcc", "Return-Path", "Content-Length"];
+/// The fields that Postfix drops by default too (`message_drop_headers`), and our own.
+const DROPPED: [&str; 5] = ["Bcc", "Resent-Bcc", "Return-Path", "Content-Length", BROKEN_LINE_FIELD];
 
 /// A function that reads the aliases file, or a file that it includes.
 pub(crate) type ReadFile<'a> = dyn Fn(&Path) -> io::Result<String> + 'a;
@@ -105,7 +108,7 @@ pub(crate) fn compose(
 ) -> Result<Composed, Failure> {
     check_dsn(&call.dsn)?;
     let text = lines::repair(input);
-    let (fields, body) = lines::split(&text)?;
+    let lines::Split { fields, body, broken } = lines::split(&text)?;
     let authority = Authority::new(site, user)?;
     let sender = authority.reverse_path(call.sender.as_deref())?;
     let (pending, warnings) = aliases::expand(site, &recipients(call, &fields)?)?;
@@ -132,7 +135,14 @@ pub(crate) fn compose(
         let domain = site.config.domain.0.as_str();
         content.extend(format!("Message-ID: <{seconds}.{id}@{domain}>\r\n").bytes());
     }
-    content.extend(b"\r\n");
+    match broken.filter(|line| line.cut_bcc.is_some() || Header::parse(body).as_bytes().contains(&b':')) {
+        Some(line) => {
+            content.extend(format!("{BROKEN_LINE_FIELD}: {}\r\n\r\n", line.number).bytes());
+            // The field stays with the rest of its list, so that the message is refused for it.
+            content.extend(line.cut_bcc.iter().flat_map(Field::raw));
+        }
+        None => content.extend(b"\r\n"),
+    }
     content.extend(body);
 
     let envelope = Envelope {

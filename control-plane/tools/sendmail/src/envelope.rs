@@ -1,4 +1,5 @@
 //! What is known about a message besides its content.
+use sealane_message::{BROKEN_LINE_FIELD, Fields, Header, broken_line_refusal};
 use sealane_smtp::client::{Needs, Recipient, RecipientOutcome, Transaction};
 use sealane_types::{Notify, Returned};
 use serde::{Deserialize, Serialize};
@@ -118,6 +119,14 @@ pub(crate) fn describe(reply: &sealane_types::Reply) -> String {
 }
 
 impl Message {
+    /// Returns why the message must not be submitted, if its repair has moved a Bcc field into the body. A relay would
+    /// refuse it too, unless it has cluster version 18.
+    pub(crate) fn refusal(&self) -> Option<String> {
+        let header = Header::parse(&self.content);
+        let line = header.first(BROKEN_LINE_FIELD)?.text().parse().ok()?;
+        Fields::new(header.body()).any(|field| field.is_bcc()).then(|| broken_line_refusal(line, "the Bcc field"))
+    }
+
     /// Returns the transaction for the pending recipients.
     pub(crate) fn transaction(&self) -> Transaction {
         let Envelope { sender, pending, dsn, .. } = &self.envelope;

@@ -102,6 +102,10 @@ impl Connection {
     /// # Cancel safety
     /// If this is cancelled, the relay may have accepted the message, and the connection must be dropped.
     pub(crate) async fn submit(&mut self, message: &Message) -> Vec<RecipientOutcome> {
+        if let Some(text) = message.refusal() {
+            let failure = Failure { permanent: true, ..Failure::temporary((5, 6, 0), text, false) };
+            return vec![RecipientOutcome::Failed(failure); message.envelope.pending.len()];
+        }
         self.session.begin(message.transaction());
         let Pause::Done(outcomes) = self.advance(&message.content).await else {
             return Vec::new();

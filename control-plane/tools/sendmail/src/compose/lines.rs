@@ -1,18 +1,15 @@
 //! Turns the output of a program into the lines of a message.
 use crate::failure::{Exit, Failure};
-use sealane_message::{Field, Fields, Limits};
+use sealane_message::{BrokenLine, Field, Header, Limits, Line, byte_order_mark};
 
 /// The largest header that a relay checks for its authors.
 const HEADER_LIMITS: Limits = Limits { max_bytes: 256 << 10, max_fields: 10_000 };
 
-/// Ends each line with CRLF, and drops the `From ` line of an mbox file. A bare CR or a NUL, which
-/// SMTP cannot carry, becomes a space. Fields are checked afterwards, so neither can hide one.
+/// Ends each line with CRLF. A bare CR or a NUL, which SMTP cannot carry, becomes a space. Fields are checked
+/// afterwards, so neither can hide one.
 pub(super) fn repair(input: &[u8]) -> Vec<u8> {
     let mut text = Vec::with_capacity(input.len() + input.len() / 16);
-    let mut lines = input.split_inclusive(|b| *b == b'\n').peekable();
-    let is_field = |line: &[u8]| Fields::new(line).any(|field| field.is("From"));
-    lines.next_if(|first| first.starts_with(b"From ") && first.contains(&b':') && !is_field(first));
-    for mut line in lines {
+    for mut line in input.split_inclusive(|b| *b == b'\n') {
         while let [rest @ .., b'\r' | b'\n'] = line {
             line = rest;
         }
@@ -23,17 +20,26 @@ pub(super) fn repair(input: &[u8]) -> Vec<u8> {
     text
 }
 
-/// Returns the fields and the body. The body begins after the empty line, or at the first line that is no field.
-pub(super) fn split(text: &[u8]) -> Result<(Vec<Field<'_>>, &[u8]), Failure> {
-    let mut fields = Vec::new();
-    let mut length = 0;
-    for field in Fields::new(text).take_while(|field| !field.is_malformed()) {
-        length += field.raw().len();
-        if length > HEADER_LIMITS.max_bytes || fields.len() == HEADER_LIMITS.max_fields {
-            return Err(Exit::DataErr.because("the header exceeds 256 KiB or 10,000 fields"));
-        }
-        fields.push(field);
-    }
-    let rest = text.get(length..).unwrap_or_default();
-    Ok((fields, rest.strip_prefix(b"\r\n").unwrap_or(rest)))
+/// A message that is divided where its repaired header ends.
+pub(super) struct Split<'a> {
+    pub(super) fields: Vec<Field<'a>>,
+    /// What follows the empty line, or else the text from the `broken` line on.
+    pub(super) body: &'a [u8],
+    /// The first line of the header that is no field, with its number in the input.
+    pub(super) broken: Option<BrokenLine<'a>>,
+}
+
+/// Divides a message, and drops its byte order mark or the `From ` line of an mbox file.
+pub(super) fn split(text: &[u8]) -> Result<Split<'_>, Failure> {
+    let first = text.split_inclusive(|b| *b == b'\n').next().unwrap_or_default();
+    let is_separator =
+        first.starts_with(b"From ") && first.contains(&b':') && Line::begins_field(first, "From") != Some(true);
+    let (_, text) = text.split_at(if is_separator { first.len() } else { byte_order_mark(text).unwrap_or(0) });
+    let header = Header::parse(text);
+    let broken = header.broken_line();
+    let (fields, body) = broken.map_or((header.as_bytes(), header.body()), |line| text.split_at(line.offset));
+    let header = Header::parse_within(fields, HEADER_LIMITS)
+        .map_err(|_| Exit::DataErr.because("the header exceeds 256 KiB or 10,000 fields"))?;
+    let broken = broken.map(|line| BrokenLine { number: line.number + usize::from(is_separator), ..line });
+    Ok(Split { fields: header.fields().collect(), body, broken })
 }

@@ -84,6 +84,36 @@ fn the_body_begins_at_the_first_line_that_is_no_field() {
 }
 
 #[test]
+fn a_broken_line_above_fields_is_reported_and_one_above_bcc_is_refused() {
+    for (input, line, is_refused) in [
+        ("Cc: a,\nb\nSubject: [secure]\n\nBcc: text\n", Some(2), false),
+        ("Cc: a,\nb\nSubject: s\nBcc: c\n\ntext\n", Some(2), true),
+        ("From ann Thu 00:00\nCc: a,\n b,\nc\nresent-bcc : d", Some(4), true),
+        ("\u{feff}Cc: a,\nb\nBcc: c\n", Some(2), true),
+        (">From ann\nBcc: c\n", Some(1), true),
+        ("Cc: a\nBcc: b,\nc\n\ntext\n", Some(3), true),
+        ("Cc: a\nBcc: b\nHello\n\nBcc: text\n", None, false),
+        ("X-Sealane-Broken-Line: 1\n\nBcc: text\n", None, false),
+    ] {
+        for reads_recipients in [false, true] {
+            let message = composed("ann", &Call { reads_recipients, ..to("root") }, input).unwrap();
+            let reported = Header::parse(&message.content).first(BROKEN_LINE_FIELD).map(|field| field.text());
+            assert_eq!(reported, line.map(|line: usize| line.to_string()), "{input:?}");
+            let names_line = |text: String| text.contains(&format!("line {},", line.unwrap()));
+            assert_eq!(message.refusal().map(names_line), is_refused.then_some(true), "{input:?}");
+        }
+    }
+}
+
+#[test]
+fn a_byte_order_mark_hides_no_field() {
+    let call = Call { reads_recipients: true, ..Call::default() };
+    let input = "Subject: [secure]\nTo: a@far.example\nBcc: b@far.example\n\ntext\n";
+    let message = composed("ann", &call, input).unwrap();
+    assert_eq!(composed("ann", &call, &format!("\u{feff}{input}")), Ok(message));
+}
+
+#[test]
 fn t_adds_the_recipients_of_the_header_and_bcc_is_always_removed() {
     let header =
         "To: Ann <ann@far.example>, root\nCC: team: bob@far.example;\nbcc: eve@far.example,\n ANN@far.example\n";
