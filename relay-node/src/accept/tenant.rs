@@ -61,6 +61,11 @@ impl TenantStage {
         &self.transaction
     }
 
+    /// Whether the header may still prove a tenant.
+    pub(crate) fn is_undecided(&self) -> bool {
+        self.undecided.is_some()
+    }
+
     pub(crate) fn into_transaction(self) -> Transaction {
         *self.transaction
     }
@@ -157,9 +162,9 @@ impl TenantStage {
             None => recipients.iter().try_for_each(|(mailbox, _)| check_loop(mailbox))?,
         }
         // This comes first, because a message that waits for memory while it holds some could deadlock with others.
-        let (content, received) = header.into_content();
+        let content = header.into_content();
         self.transaction.begin_content(&protocol.unwrap_or_default()).await?;
-        self.transaction.write(content, received.as_deref()).await;
+        self.transaction.write(content, None).await;
         Ok(())
     }
 

@@ -189,8 +189,8 @@ impl Transaction {
     }
 
     /// Takes the next bytes of the content, whose lines end in CRLF. If the transport converted
-    /// line ends, `received` is their original form. A refusal is reported by `finish`, and content
-    /// that follows it is discarded.
+    /// line ends, `received` is their original form, and they must not span the end of the header. A refusal is
+    /// reported by `finish`, and content that follows it is discarded.
     pub(crate) async fn write(&mut self, bytes: Bytes, received: Option<&[u8]>) {
         let written = contain(SCOPE, pin!(self.try_write(bytes, received))).await;
         match written {
@@ -207,6 +207,9 @@ impl Transaction {
         if let Some(deduplication) = &mut self.deduplication {
             deduplication.feed(&bytes);
         }
+        // The header is verified as it is stored. Otherwise a bare LF could hide a field, such as a second From, from
+        // DMARC but not from the recipient.
+        let received = received.filter(|_| body.summary().fields.is_over());
         let bytes = body.scan(bytes);
         let Phase::Content(body) = &mut self.phase else {
             return Ok(());
@@ -328,6 +331,13 @@ impl Transaction {
     /// Whether the message is a submitter's own, and not one that it may be forwarding. Only such mail is repaired.
     pub(crate) fn is_own_mail(&self) -> bool {
         self.envelope.trusts_header()
+    }
+
+    /// Refuses a message that its transport has repaired, unless it has turned out to be a submitter's own.
+    pub(crate) fn refuse_unless_own(&mut self, reply: Reply) {
+        if !self.is_own_mail() && !self.is_refused() {
+            self.refuse(Refused { reply, why: Refusal::Content });
+        }
     }
 
     /// Whether the client has begun to send the content.

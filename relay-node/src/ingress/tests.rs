@@ -20,6 +20,7 @@ mod recipients;
 mod reports;
 mod rspamd;
 mod smtps_relay;
+mod tenants;
 mod throttle;
 mod tls;
 

@@ -109,7 +109,7 @@ impl<'a> Context<'a> {
 pub(crate) struct Chunk<'a> {
     /// The bytes, with CRLF line endings.
     pub(crate) bytes: &'a [u8],
-    /// The bytes before line endings were converted, which is what a DKIM signature may cover.
+    /// The same, but with the original line endings in the body, which is what a DKIM signature may cover.
     pub(crate) received: &'a [u8],
     /// The summary of the content up to the end of this chunk.
     pub(crate) summary: &'a Summary,

@@ -56,9 +56,8 @@ impl HeaderBuffer {
         })
     }
 
-    /// Returns the content, and its original form if that differs. Their memory goes back to the budget.
-    pub(super) fn into_content(self) -> (Bytes, Option<Vec<u8>>) {
-        let received = Some(self.received).filter(|received| *received != self.content);
-        (self.content.freeze(), received)
+    /// Returns the content. Its memory goes back to the budget.
+    pub(super) fn into_content(self) -> Bytes {
+        self.content.freeze()
     }
 }

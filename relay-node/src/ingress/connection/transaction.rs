@@ -71,6 +71,8 @@ impl Connection {
         self.pace = Pace::new();
         if self.transaction.as_ref().is_some_and(|stage| stage.transaction().is_own_mail()) {
             self.session.handle(server::Event::OwnMail);
+        } else if self.transaction.as_ref().is_some_and(TenantStage::is_undecided) {
+            self.session.handle(server::Event::PossiblyOwnMail);
         }
         let begun = match &mut self.transaction {
             Some(transaction) => transaction.data(self.session.protocol()).await,
@@ -89,10 +91,14 @@ impl Connection {
     }
 
     pub(super) async fn finish(&mut self) -> BodyOutcome {
-        match self.transaction.take() {
-            Some(stage) => Box::pin(stage.end().await.finish()).await,
-            None => Transaction::lost(),
+        let Some(stage) = self.transaction.take() else {
+            return Transaction::lost();
+        };
+        let mut transaction = stage.end().await;
+        if let Some(reply) = self.session.bare_cr_refusal() {
+            transaction.refuse_unless_own(reply);
         }
+        Box::pin(transaction.finish()).await
     }
 
     /// Ends the transaction after the session has refused its content.

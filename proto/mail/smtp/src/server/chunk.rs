@@ -8,7 +8,7 @@
 //! BINARYMIME, only the header must be text. In text, a bare LF is converted to CRLF: Exchange
 //! Online passes on such line endings with BDAT, and they cannot end a chunk early. A bare CR or a
 //! NUL is rejected or repaired, as in DATA.
-use super::data::{ContentFault, HeldCrs, MAX_LINE_BYTES};
+use super::data::{ContentFault, CrRepair, HeldCrs, MAX_LINE_BYTES};
 use bytes::{Bytes, BytesMut};
 use memchr::memchr3_iter;
 
@@ -45,7 +45,7 @@ impl Chunk {
 pub(super) struct Piece {
     /// The bytes to be stored.
     pub(super) content: Bytes,
-    /// The bytes as received, if they belong to the body and differ from `content`.
+    /// The bytes as received, if they differ from `content`.
     pub(super) received: Option<Bytes>,
 }
 
@@ -68,7 +68,9 @@ pub(super) struct ChunkScanner {
     line: usize,
     after_cr: bool,
     /// `None` unless bare CRs are repaired.
-    pub(super) held: Option<HeldCrs>,
+    held: Option<HeldCrs>,
+    /// Whether that repair begins at the end of the header, which is still to come.
+    awaits_body: bool,
     /// The first fault found in the message.
     pub(super) fault: Option<ContentFault>,
 }
@@ -76,7 +78,25 @@ pub(super) struct ChunkScanner {
 impl ChunkScanner {
     /// Creates a scanner. `binary` is true if MAIL had BODY=BINARYMIME (RFC 3030 section 3).
     pub(super) fn new(binary: bool) -> Self {
-        Self { lenient: binary, body: false, binary: false, line: 0, after_cr: false, held: None, fault: None }
+        Self {
+            lenient: binary,
+            body: false,
+            binary: false,
+            line: 0,
+            after_cr: false,
+            held: None,
+            awaits_body: false,
+            fault: None,
+        }
+    }
+
+    pub(super) fn repairing(self, repair: CrRepair) -> Self {
+        let held = (repair == CrRepair::Everywhere).then(HeldCrs::default);
+        Self { held, awaits_body: repair == CrRepair::InBody, ..self }
+    }
+
+    pub(super) fn has_repaired_cr(&self) -> bool {
+        self.held.as_ref().is_some_and(HeldCrs::any)
     }
 
     fn record_fault(&mut self, fault: ContentFault) {
@@ -114,6 +134,7 @@ impl ChunkScanner {
                     converted.extend_from_slice(&input[copied..at]);
                     converted.extend_from_slice(b"\r\n");
                     copied = scanned;
+                    self.held.iter_mut().for_each(HeldCrs::pair_last);
                     self.end_line();
                 }
                 _ => self.record_fault(ContentFault::Byte),
@@ -129,18 +150,16 @@ impl ChunkScanner {
             return Piece::from(received);
         }
         converted.extend_from_slice(&received[copied..]);
-        Piece {
-            content: converted.freeze(),
-            // The header is verified as it is stored. Otherwise a bare LF could hide a field, such
-            // as a second From, from DMARC but not from the recipient.
-            received: in_body.then_some(received),
-        }
+        Piece { content: converted.freeze(), received: Some(received) }
     }
 
     fn end_line(&mut self) {
         self.after_cr = false;
         self.held.iter_mut().for_each(HeldCrs::clear);
         self.body |= self.line == 0;
+        if self.body && std::mem::take(&mut self.awaits_body) {
+            self.held = Some(HeldCrs::default());
+        }
         self.line = 0;
     }
 
@@ -179,9 +198,8 @@ mod tests {
         let text = "A: b\rc\r\r\n\r\n0%\r\r50%\r\n";
         for (is_binary, expected) in [(false, "A: b c\r\n\r\n0%  50%\r\n"), (true, "A: b c\r\n\r\n0%\r\r50%\r\n")] {
             for cut in 0..text.len() {
-                let mut scanner = ChunkScanner::new(is_binary);
+                let mut scanner = ChunkScanner::new(is_binary).repairing(CrRepair::Everywhere);
                 let mut content = Vec::new();
-                scanner.held = Some(HeldCrs::default());
                 for mut input in [&text[..cut], &text[cut..]].map(Bytes::from) {
                     while !input.is_empty() {
                         content.extend(scanner.scan(&mut input).content);
@@ -215,20 +233,20 @@ mod tests {
     }
 
     /// Scans `content` in pieces of `cut` bytes. Returns the scanner, the content to be stored
-    /// (with any final CRLF appended), and the bytes over which signatures are verified.
+    /// (with any final CRLF appended), and the bytes that it reports as received.
     fn scan(binary: bool, content: &[u8], cut: usize) -> (ChunkScanner, Vec<u8>, Vec<u8>) {
         let mut scanner = ChunkScanner::new(binary);
         let mut stored = Vec::new();
-        let mut verified = Vec::new();
+        let mut received = Vec::new();
         for mut input in content.chunks(cut).map(Bytes::copy_from_slice) {
             while !input.is_empty() {
                 let piece = scanner.scan(&mut input);
                 stored.extend_from_slice(&piece.content);
-                verified.extend(piece.received.unwrap_or(piece.content));
+                received.extend(piece.received.unwrap_or(piece.content));
             }
         }
         stored.extend_from_slice(scanner.end());
-        (scanner, stored, verified)
+        (scanner, stored, received)
     }
 
     #[test]
@@ -256,11 +274,11 @@ mod tests {
     }
 
     #[test]
-    fn signatures_are_verified_in_the_converted_header_and_the_original_body() {
+    fn the_bytes_as_received_are_passed_on_beside_the_converted_ones() {
         let content = b"A: b\n c\r\nD: e\n\nf\ng\r\n\n";
         for cut in 1..=content.len() {
-            let (_, _, verified) = scan(false, content, cut);
-            assert_eq!(verified, b"A: b\r\n c\r\nD: e\r\n\r\nf\ng\r\n\n", "cut {cut}");
+            let (_, _, received) = scan(false, content, cut);
+            assert_eq!(received, content, "cut {cut}");
         }
     }
 

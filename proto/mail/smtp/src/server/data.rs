@@ -7,7 +7,7 @@
 //! (RFC 5321 sections 2.3.8, 4.1.1.4).
 //!
 //! In a submitter's own mail a bare CR is repaired instead: it becomes a space, or is dropped at the end of a line. It
-//! never ends a line or the data.
+//! never ends a line or the data. If only the header can show whose mail it is, the repair begins after the header.
 //!
 //! A client that mixes line endings may intend a dot between other line endings as the end, and
 //! wait for a reply. It receives the rejection there, and the connection is closed.
@@ -69,23 +69,46 @@ impl ContentFault {
     }
 }
 
+/// The part of a message in which bare CRs are repaired.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum CrRepair {
+    Nowhere,
+    InBody,
+    Everywhere,
+}
+
 /// The bare CRs of a submitter's own mail that are held back, because the end of their line would drop them.
 #[derive(Debug, Default)]
-pub(super) struct HeldCrs(u8);
+pub(super) struct HeldCrs {
+    held: u8,
+    /// The number of bare CRs in the message so far.
+    total: u64,
+}
 
 impl HeldCrs {
     /// Holds one more. A run of more than 255 is shortened.
     pub(super) fn add(&mut self) {
-        self.0 = self.0.saturating_add(1);
+        self.held = self.held.saturating_add(1);
+        self.total += 1;
+    }
+
+    /// Notes that an LF follows, so that the last CR that is held was not bare.
+    pub(super) fn pair_last(&mut self) {
+        self.total -= u64::from(self.held > 0);
+    }
+
+    /// Whether the message has had a bare CR.
+    pub(super) fn any(&self) -> bool {
+        self.total > 0
     }
 
     /// Writes a space for each, because text follows them.
     pub(super) fn write(&mut self, out: &mut BytesMut) {
-        out.put_bytes(b' ', std::mem::take(&mut self.0).into());
+        out.put_bytes(b' ', std::mem::take(&mut self.held).into());
     }
 
     pub(super) fn clear(&mut self) {
-        self.0 = 0;
+        self.held = 0;
     }
 }
 
@@ -108,6 +131,8 @@ pub(super) struct Scanned {
     pub(super) content: Bytes,
     /// The first fault of the message so far.
     pub(super) fault: Option<ContentFault>,
+    /// Whether a bare CR of the message has been repaired so far.
+    pub(super) has_repaired_cr: bool,
     /// The terminator, if the data ended in this piece.
     pub(super) end: Option<Terminator>,
 }
@@ -123,14 +148,22 @@ pub(super) struct DataScanner {
     /// The length of the current line so far in bytes, without a stuffed dot.
     line: usize,
     /// `None` unless bare CRs are repaired.
-    pub(super) held: Option<HeldCrs>,
+    held: Option<HeldCrs>,
+    /// Whether that repair begins at the end of the header, which is still to come.
+    awaits_body: bool,
     /// The first fault found in the message.
     pub(super) fault: Option<ContentFault>,
 }
 
 impl DataScanner {
     pub(super) fn new(line_end: LineEnd) -> Self {
-        Self { line_end, position: LinePosition::LineStart, clean: true, line: 0, held: None, fault: None }
+        let position = LinePosition::LineStart;
+        Self { line_end, position, clean: true, line: 0, held: None, awaits_body: false, fault: None }
+    }
+
+    pub(super) fn repairing(self, repair: CrRepair) -> Self {
+        let held = (repair == CrRepair::Everywhere).then(HeldCrs::default);
+        Self { held, awaits_body: repair == CrRepair::InBody, ..self }
     }
 
     fn record_fault(&mut self, fault: ContentFault) {
@@ -150,6 +183,9 @@ impl DataScanner {
     fn end_line(&mut self, found: LineEnd, out: &mut BytesMut) {
         self.position = LinePosition::LineStart;
         self.held.iter_mut().for_each(HeldCrs::clear);
+        if self.line == 0 && std::mem::take(&mut self.awaits_body) {
+            self.held = Some(HeldCrs::default());
+        }
         if self.is_line_end(found) {
             out.extend_from_slice(b"\r\n");
             self.clean |= self.line_end == LineEnd::CrLf;
@@ -188,6 +224,7 @@ impl DataScanner {
         let mut i = 0;
         while end.is_none() && i < input.len() {
             if (self.position, self.line_end) == (LinePosition::LineStart, LineEnd::CrLf)
+                && !self.awaits_body
                 && let lines @ [_, ..] = plain_lines(&input[i..])
             {
                 out.extend_from_slice(lines);
@@ -236,7 +273,8 @@ impl DataScanner {
             }
             i += 1;
         }
-        Scanned { consumed: i, content: out.freeze(), fault: self.fault, end }
+        let has_repaired_cr = self.held.as_ref().is_some_and(HeldCrs::any);
+        Scanned { consumed: i, content: out.freeze(), fault: self.fault, has_repaired_cr, end }
     }
 }
 
@@ -308,8 +346,7 @@ mod tests {
         ] {
             let text = format!("{text}.\r\n");
             for cut in 0..text.len() {
-                let mut scanner = DataScanner::new(LineEnd::CrLf);
-                scanner.held = Some(HeldCrs::default());
+                let mut scanner = DataScanner::new(LineEnd::CrLf).repairing(CrRepair::Everywhere);
                 let [first, last] = [&text[..cut], &text[cut..]].map(|piece| scanner.scan(piece.as_bytes()));
                 assert_eq!((first.end, last.end, last.fault), (None, Some(Terminator::Unambiguous), None), "{text:?}");
                 assert_eq!([first.content, last.content].concat(), expected.as_bytes(), "{text:?} cut at {cut}");

@@ -112,6 +112,9 @@ pub enum Event {
     /// The message is a submitter's own, so its bare CRs are repaired. Send this before the verdict on
     /// [`Action::BeginData`].
     OwnMail,
+    /// Replaces [`Event::OwnMail`] if only the header can show that. Bare CRs are then repaired in the body alone. If
+    /// the message is somebody else's, the driver must refuse it with `ServerSession::bare_cr_refusal`.
+    PossiblyOwnMail,
     /// Answers [`Action::Authenticate`] and [`Action::Respond`].
     Auth(AuthOutcome),
     /// Answers [`Action::CheckMail`], [`Action::CheckRcpt`], [`Action::BeginData`].
@@ -167,11 +170,12 @@ pub enum Action {
     /// The next bytes of the message, with dot-stuffing undone and CRLF line endings. Between BDAT
     /// chunks, the session's [`Phase`] is `Command`.
     BodyData(Bytes),
-    /// Replaces [`Action::BodyData`] for body bytes that arrived by BDAT with bare LFs.
+    /// Replaces [`Action::BodyData`] for bytes that arrived by BDAT with bare line ends. They belong either to the
+    /// header or to the body.
     ConvertedBodyData {
         /// The bytes to be stored, with CRLF line endings.
         converted: Bytes,
-        /// The bytes as received, for the verification of signatures.
+        /// The bytes as received, for the proof of a tenant and the verification of signatures.
         received: Bytes,
     },
     /// The body is complete: make it durable, answer with [`Event::Body`].

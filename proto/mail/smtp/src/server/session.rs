@@ -6,7 +6,7 @@ mod transaction;
 use super::{
     Action, Event, Mechanism, Phase, Refused, ServerConfig,
     chunk::{Chunk, ChunkScanner},
-    data::DataScanner,
+    data::{CrRepair, DataScanner},
     line_end::LineEnd,
 };
 use auth::ExpectedResponse;
@@ -70,8 +70,9 @@ pub struct ServerSession {
     utf8: bool,
     /// Whether the current transaction declared BODY=BINARYMIME.
     binary: bool,
-    /// Whether [`Event::OwnMail`] has come for this message.
-    is_own_mail: bool,
+    /// What [`Event::OwnMail`] or [`Event::PossiblyOwnMail`] has allowed for this message.
+    cr_repair: CrRepair,
+    has_repaired_cr: bool,
     /// The scanner for the current message, once its first BDAT chunk has been accepted.
     chunks: Option<ChunkScanner>,
     recipients: usize,
@@ -123,7 +124,8 @@ impl ServerSession {
             sender: None,
             utf8: false,
             binary: false,
-            is_own_mail: false,
+            cr_repair: CrRepair::Nowhere,
+            has_repaired_cr: false,
             chunks: None,
             recipients: 0,
             refused_recipients: 0,
@@ -289,7 +291,8 @@ impl ServerSession {
                     self.future_release = Some(format!("FUTURERELEASE {seconds} {until}"));
                 }
             }
-            Event::OwnMail => self.is_own_mail = true,
+            Event::OwnMail => self.cr_repair = CrRepair::Everywhere,
+            Event::PossiblyOwnMail => self.cr_repair = CrRepair::InBody,
             Event::Auth(outcome) => self.auth_done(outcome),
             Event::Verdict(verdict) => self.verdict(verdict),
             Event::Body(outcome) => self.body_done(outcome),

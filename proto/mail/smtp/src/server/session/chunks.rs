@@ -54,6 +54,7 @@ impl ServerSession {
         };
         let missing_line_end = if chunk.last { scanner.end() } else { b"" };
         let fault = scanner.fault;
+        self.has_repaired_cr = scanner.has_repaired_cr();
         let refusal = self.content(Bytes::from_static(missing_line_end).into(), fault);
         if chunk.last || refusal.is_some() {
             return self.end_content(refusal.as_ref());

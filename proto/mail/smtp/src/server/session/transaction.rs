@@ -4,7 +4,7 @@ use crate::{
     server::{
         Action, BodyOutcome, Verdict,
         chunk::{ChunkScanner, Piece},
-        data::{ContentFault, DataScanner, HeldCrs, Scanned, Terminator},
+        data::{ContentFault, CrRepair, DataScanner, Scanned, Terminator},
         line_end::LineEnd,
     },
     syntax::{self, Brackets},
@@ -127,13 +127,10 @@ impl ServerSession {
             (DriverRequest::Data, Verdict::Accept) => {
                 self.reply(&Reply::bare(354, "End data with <CR><LF>.<CR><LF>"));
                 let line_end = self.line_end.unwrap_or(LineEnd::CrLf);
-                let mut scanner = DataScanner::new(line_end);
-                scanner.held = self.is_own_mail.then(HeldCrs::default);
-                self.state = State::Data(scanner);
+                self.state = State::Data(DataScanner::new(line_end).repairing(self.cr_repair));
             }
             (DriverRequest::Chunk(chunk), Verdict::Accept) => {
-                let scanner = self.chunks.insert(ChunkScanner::new(self.binary));
-                scanner.held = self.is_own_mail.then(HeldCrs::default);
+                self.chunks = Some(ChunkScanner::new(self.binary).repairing(self.cr_repair));
                 self.state = State::Chunk(chunk);
             }
             (DriverRequest::Chunk(chunk), Verdict::Reply(r)) => self.refuse_chunk(chunk, &r),
@@ -159,6 +156,11 @@ impl ServerSession {
         fault.map(ContentFault::reply)
     }
 
+    /// Returns the rejection that the complete message would have got, if a bare CR in it has been repaired.
+    pub fn bare_cr_refusal(&self) -> Option<Reply> {
+        self.has_repaired_cr.then(|| ContentFault::Byte.reply())
+    }
+
     /// Adds a piece of content to the message size and passes it to the driver. If the message is
     /// going to be rejected, drops the piece and returns the rejection.
     pub(super) fn content(&mut self, piece: Piece, fault: Option<ContentFault>) -> Option<Reply> {
@@ -170,7 +172,7 @@ impl ServerSession {
             self.abort_content(self.refusal(fault));
         }
         let refusal = self.refusal(fault);
-        if refusal.is_none() && !content.is_empty() {
+        if refusal.is_none() && (!content.is_empty() || received.is_some()) {
             self.push(match received {
                 None => Action::BodyData(content),
                 Some(received) => Action::ConvertedBodyData { converted: content, received },
@@ -196,6 +198,7 @@ impl ServerSession {
     }
 
     pub(super) fn data(&mut self, scanned: Scanned) {
+        self.has_repaired_cr = scanned.has_repaired_cr;
         let refusal = self.content(scanned.content.into(), scanned.fault);
         let Some(end) = scanned.end else { return };
         self.end_content(refusal.as_ref());
@@ -230,7 +233,8 @@ impl ServerSession {
         }
         self.utf8 = false;
         self.binary = false;
-        self.is_own_mail = false;
+        self.cr_repair = CrRepair::Nowhere;
+        self.has_repaired_cr = false;
         self.chunks = None;
         self.recipients = 0;
         self.refused_recipients = 0;
