@@ -94,7 +94,7 @@ pub struct Explanation {
     pub rule: Option<String>,
     /// The lookups and checks that were not performed, and that could change the result.
     pub not_asked: Vec<NotAsked>,
-    /// The rule that holds the message for an operator, if any.
+    /// The rule or the field that holds the message for an operator, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub held: Option<Source>,
     /// The Content documents that the message has to meet, as "Content/name".
@@ -275,9 +275,6 @@ fn rehearse(
     out.webhooks = crate::webhook::explain(policy, client.submitter);
 
     let mut envelope = draft.to_envelope(policy);
-    if question.author.as_ref().is_some_and(|author| !draft.allows_srs_for(policy, author)) {
-        envelope.srs.clear();
-    }
     let matches = flow::matches(policy, question, &facts, given, &draft, out)?;
     let rewrite = flow::rewrite(policy, question, &draft, &matches);
     out.flow = matches.iter().map(|found| flow::step(found, rewrite.is_some())).collect();
@@ -287,6 +284,10 @@ fn rehearse(
     let rewrite = rewrite.unwrap_or_default();
     let applied = draft.apply_flow(policy, &matches, &rewrite, size, &mut envelope);
     let plan = applied.map_err(|why| Refusal::new(&why.reply, Source::of_rule("Flow", why.rule.key())))?;
+    let is_aligned = question.author.as_ref().is_some_and(|author| !draft.allows_srs_for(policy, author));
+    if is_aligned && draft.withhold_srs(policy, &mut envelope).is_some() {
+        out.held.get_or_insert(source(format!("Submitter/{}", tenant.unwrap_or_default()), "tenant"));
+    }
 
     let new_author = rewrite.author.and_then(|address| Mailbox::parse(&address).ok());
     let author = new_author.as_ref().or(question.author.as_ref());

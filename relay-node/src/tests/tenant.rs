@@ -127,6 +127,37 @@ async fn only_the_tenant_relays_and_only_what_was_written_there_is_signed() {
 }
 
 #[tokio::test]
+async fn a_forged_author_that_the_tenant_forwards_leaves_with_the_original_sender_or_is_held() {
+    const MICROSOFTS: &str = "ann+SRS=44ldt=IX=evil.example=eve+srs=x@clinic.example";
+    let relay = site().await;
+    for (sender, author, recipient, expected) in [
+        (MICROSOFTS, CEO, FAR, "eve+srs=x@evil.example"),
+        (MICROSOFTS, "ceo@hr.clinic.example", FAR, "eve+srs=x@evil.example"),
+        (MICROSOFTS, "<ceo@clinic.example", FAR, "eve+srs=x@evil.example"),
+        ("srs0=HH=TT=evil.example=eve@clinic.example", CEO, FAR, "eve@evil.example"),
+        ("SRS1=HHH=list.example==x@clinic.example", CEO, FAR, "SRS0=x@list.example"),
+        (MICROSOFTS, "eve@evil.example", FAR, MICROSOFTS),
+        (MICROSOFTS, CEO, CEO, MICROSOFTS),
+        ("bounces+SRS=44ldt=IX@clinic.example", CEO, FAR, "held"),
+        ("ann+caf_=pat=far.example@clinic.example", CEO, FAR, "held"),
+        ("ann+SRS=44ldt=IX=clinic.example=ceo@clinic.example", CEO, FAR, "held"),
+    ] {
+        let content = format!("From: {author}\r\n{ID}\r\nHello\r\n");
+        let recipients = [(recipient.to_owned(), "")];
+        let queued = Box::pin(relay.send(Arc::new(client(MICROSOFT)), sender, &recipients, &content)).await.queued;
+        let queued = queued.unwrap();
+        let outcome = if queued.enqueue.entry.as_ref().unwrap().hold.is_empty() {
+            let envelope = &relay.deliver(&queued).await.0[0].part.envelope;
+            assert_eq!(envelope.new_sender, None);
+            envelope.reverse_path.to_string()
+        } else {
+            "held".to_owned()
+        };
+        assert_eq!(outcome, expected, "{sender} {author} {recipient}");
+    }
+}
+
+#[tokio::test]
 async fn a_recipient_that_is_refused_after_its_250_bounces_and_the_others_get_the_message() {
     let relay = site().await;
     let replies = send(&relay, MICROSOFT, CEO, &["a@banned.example", FAR], ID).await;

@@ -5,7 +5,7 @@
 //! keeps the original sender, so our own DSNs need no reversal.
 mod address;
 
-pub(crate) use address::{has_prefix, joined, original};
+pub(crate) use address::{has_prefix, joined, original, original_at_provider};
 
 use crate::{
     PolicySnapshot, ServedDomains,

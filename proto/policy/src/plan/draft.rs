@@ -6,10 +6,11 @@
 //! ```
 mod flow;
 mod protection;
+mod srs;
 
 pub use flow::{FlowRefusal, FlowRefusalCause, Rewrite};
 
-use crate::{AcceptedRecipient, CanonicalAddress, DirectoryPaths, PolicySnapshot};
+use crate::{AcceptedRecipient, CanonicalAddress, DirectoryPaths, PolicySnapshot, submitter::tenant::is_rewritten};
 use sealane_records::v1;
 use sealane_smtp::{RcptParameters, xtext};
 use sealane_types::{DomainName, MAX_RECIPIENTS, Mailbox, Notify, ReversePath};
@@ -54,6 +55,8 @@ pub struct Draft {
     known: HashSet<String>,
     /// The indexes in `recipients` that get an SRS address as their sender, by its domain.
     srs: BTreeMap<DomainName, Vec<u32>>,
+    /// The domain of the sender, if a tenant has rewritten that into one of ours and a recipient is at another site.
+    tenants_srs_domain: Option<DomainName>,
     named: Vec<String>,
     /// Those of `named` that led to other mailboxes, and that the ORCPT of some such mailbox does not name.
     named_aliases: BTreeSet<String>,
@@ -77,6 +80,7 @@ impl Draft {
             recipients: Vec::new(),
             known: HashSet::new(),
             srs: BTreeMap::new(),
+            tenants_srs_domain: None,
             named: Vec::new(),
             named_aliases: BTreeSet::new(),
             paths: DirectoryPaths::default(),
@@ -169,9 +173,12 @@ impl Draft {
         let next = u32::try_from(self.recipients.len()).unwrap_or(u32::MAX);
         let outside = mailboxes.zip(next..).filter(|(m, _)| !policy.domains().is_local(m));
         let mut numbers = outside.map(|(_, number)| number).peekable();
-        if numbers.peek().is_some()
-            && let Some(domain) = policy.srs_domain(self.submitter.as_deref(), &self.sender, named)
-        {
+        if numbers.peek().is_none() {
+            return;
+        }
+        let is_tenants = |sender: &&Mailbox| self.is_forwarded && is_rewritten(sender) && !policy.is_outsider(sender);
+        self.tenants_srs_domain = self.sender.mailbox().filter(is_tenants).and_then(Mailbox::domain).cloned();
+        if let Some(domain) = policy.srs_domain(self.submitter.as_deref(), &self.sender, named) {
             self.srs.entry(domain).or_default().extend(numbers);
         }
     }
@@ -202,16 +209,6 @@ impl Draft {
     /// Returns the sender or a recipient whose domain has `proofManifest`.
     pub fn manifest_keeper(&self) -> Option<&Mailbox> {
         self.manifest_keeper.as_ref()
-    }
-
-    /// Whether any recipient gets an SRS address as its sender.
-    pub fn has_srs(&self) -> bool {
-        !self.srs.is_empty()
-    }
-
-    /// Whether a message with this address in its From field may keep its SRS addresses.
-    pub fn allows_srs_for(&self, policy: &PolicySnapshot, author: &Mailbox) -> bool {
-        self.srs.keys().all(|domain| policy.allows_srs_for(author, domain))
     }
 
     /// Whether the message may be an outsider's that a submitter passes on.

@@ -176,7 +176,7 @@ impl Tenants {
 }
 
 /// Whether a sender has one of the forms in which forwarders rewrite it: SRS, Microsoft's variant of it, or Gmail's.
-fn is_rewritten(sender: &Mailbox) -> bool {
+pub(crate) fn is_rewritten(sender: &Mailbox) -> bool {
     let address = sender.to_string().to_ascii_lowercase();
     let is_srs =
         matches!(address.trim_start_matches('"').as_bytes(), [b's', b'r', b's', b'0' | b'1', b'=' | b'+' | b'-', ..]);

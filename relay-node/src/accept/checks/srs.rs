@@ -1,7 +1,8 @@
 //! Withholds the SRS address from forwarded mail whose From field names one of our domains.
 //!
 //! The address passes SPF for our domain, so it would let an outsider's forgery pass DMARC at the
-//! next site. Such mail is forwarded with its original sender.
+//! next site. Such mail is forwarded with its original sender. If a tenant has already
+//! rewritten that, it is restored, or else the mail is held.
 use super::{
     authors::has_bare_line_end,
     check::{Check, Context, Message, Needs, Verdict},
@@ -29,11 +30,12 @@ impl Check for SrsAuthors {
         Ok(Verdict::Accept)
     }
 
-    async fn finish(&mut self, _: Context<'_>, message: &mut Message<'_>) -> Result<Verdict, Refused> {
-        if !self.may_rewrite {
-            message.envelope.srs.clear();
+    async fn finish(&mut self, cx: Context<'_>, message: &mut Message<'_>) -> Result<Verdict, Refused> {
+        if self.may_rewrite {
+            return Ok(Verdict::Accept);
         }
-        Ok(Verdict::Accept)
+        let hold = cx.envelope.draft.withhold_srs(&cx.envelope.policy, &mut message.envelope);
+        Ok(hold.map_or(Verdict::Accept, |why| Verdict::Hold(why.to_owned())))
     }
 }
 

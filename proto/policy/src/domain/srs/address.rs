@@ -92,6 +92,15 @@ pub(crate) fn original(address: &Mailbox) -> Option<Mailbox> {
     Some(parse(&address.local_part_unquoted())?.original)
 }
 
+/// Like [`original`], but also reads Microsoft's form, `ann+SRS=HHHHH=TT=origin.example=eve@ours.example`.
+pub(crate) fn original_at_provider(address: &Mailbox) -> Option<Mailbox> {
+    original(address).or_else(|| {
+        let local = address.local_part_unquoted();
+        let fields = local.get(local.to_ascii_lowercase().find("+srs=")? + "+srs".len()..)?;
+        Some(parse(&format!("SRS0{fields}"))?.original)
+    })
+}
+
 /// Returns the lowest ten bits of a day's number in base32.
 fn timestamp(day: u64) -> String {
     let [low, high, ..] = day.to_le_bytes();

@@ -84,6 +84,34 @@ fn mail_is_the_tenants_own_only_if_the_provider_says_so() {
 }
 
 #[test]
+fn explain_predicts_the_hold_of_a_forgery_whose_original_sender_is_lost() {
+    let mut all = documents(&format!("tenant: {{ provider: microsoft-365, id: {ID} }}")).unwrap();
+    all.extend(parse_with_passwords("kind: Domain\nname: a.example\n", "f").unwrap().0);
+    let policy = PolicySnapshot::new(1, all).unwrap();
+    for (sender, author, expected) in [
+        ("bounces+SRS=44ldt=IX@a.example", "ceo@a.example", Some("Submitter/t")),
+        ("bounces+SRS=44ldt=IX@a.example", "eve@b.example", None),
+        ("ann+SRS=44ldt=IX=b.example=eve@a.example", "ceo@a.example", None),
+    ] {
+        let explanation = crate::explain(
+            &policy,
+            &crate::Question {
+                from: ReversePath::parse(sender).unwrap(),
+                author: Mailbox::parse(author).ok(),
+                to: Mailbox::parse("pat@far.example").unwrap(),
+                client: None,
+                client_name: None,
+                helo: String::new(),
+                user: Some("t".to_owned()),
+                listener: None,
+            },
+        );
+        assert_eq!(explanation.refused, None);
+        assert_eq!(explanation.held.map(|by| by.document).as_deref(), expected, "{sender} {author}");
+    }
+}
+
+#[test]
 fn a_tenant_that_others_could_pose_as_is_refused() {
     for (tenant, more, expected) in [
         ("microsoft-365".to_owned(), "", "tenant.id: is missing"),
