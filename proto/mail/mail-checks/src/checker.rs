@@ -125,6 +125,7 @@ impl Checker {
 
     /// Returns what a DMARC aggregate report says of a checked message, or `None` if its author's domain
     /// wants no reports. A report is not reported on, so that two servers do not keep each other busy.
+    /// Anybody can write the subject of one, so this applies only to a message that passes DMARC.
     ///
     /// # Cancel safety
     /// Cancelling only abandons the pending DNS queries.
@@ -136,7 +137,7 @@ impl Checker {
         is_rejected: bool,
     ) -> Option<DmarcCounts> {
         let subject = evidence.header().first("Subject");
-        if subject.is_some_and(|subject| is_report_subject(subject.value())) {
+        if report.facts.dmarc == "pass" && subject.is_some_and(|subject| is_report_subject(subject.value())) {
             return None;
         }
         let counts = dmarc::counts(&self.resolver, report, session, is_rejected);

@@ -116,12 +116,33 @@ impl Check for MailAuth {
     }
 }
 
-/// Whether a message is counted for DMARC reports. Mail to a report address is not.
+/// Whether a message is counted for DMARC reports. Mail that goes only to a report address is not.
 fn is_reported(envelope: &Envelope) -> bool {
     let domains = envelope.policy.domains();
-    envelope.first_recipient().is_some_and(|to| {
-        domains.sends_dmarc_reports(to)
-            && !domains.takes_reports(to, ReportKind::Dmarc)
-            && !domains.takes_reports(to, ReportKind::Tls)
-    })
+    let takes_reports = |to| domains.takes_reports(to, ReportKind::Dmarc) || domains.takes_reports(to, ReportKind::Tls);
+    envelope.first_recipient().is_some_and(|to| domains.sends_dmarc_reports(to))
+        && !envelope.only_recipient().is_some_and(takes_reports)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+    use crate::accept::tests::mx_client;
+    use sealane_policy::{PolicySnapshot, parse_with_passwords};
+    use sealane_types::{Mailbox, ReversePath};
+    use std::sync::Arc;
+
+    #[test]
+    fn a_report_address_among_the_recipients_keeps_no_message_out_of_the_reports() {
+        let yaml = "kind: Domain\nname: a.example\ndmarcReports: dmarc\nsendDmarcReports: true\n";
+        let policy = Arc::new(PolicySnapshot::new(1, parse_with_passwords(yaml, "t").unwrap().0).unwrap());
+        let mut envelope = Envelope::new(policy, mx_client(), ReversePath::NULL, Default::default());
+        for (to, expected) in [("dmarc@a.example", false), ("bob@a.example", true)] {
+            let mut recipient = Recipient::new(Mailbox::parse(to).unwrap());
+            recipient.mailboxes = vec![recipient.named.clone()];
+            envelope.add(recipient, &Default::default()).unwrap();
+            assert_eq!(is_reported(&envelope), expected, "{to}");
+        }
+    }
 }

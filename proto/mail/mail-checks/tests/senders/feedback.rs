@@ -44,6 +44,7 @@ async fn a_row_has_the_alignment_of_each_method_and_says_why_a_policy_was_not_ap
         assert_eq!(row(client, from, message, is_rejected).await.unwrap(), expected);
     }
     let report = MESSAGE.replace("Subject: x", "Subject: [Preview] Report domain: served.example");
+    assert_eq!(row(ELSEWHERE, other, &report, true).await.unwrap(), "dkim false [], spf false, reject ");
     for message in [report, MESSAGE.replace("@bank", "@silent")] {
         assert_eq!(row(OWN, ann, &message, false).await, None);
     }
