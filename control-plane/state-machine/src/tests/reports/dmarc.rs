@@ -141,6 +141,32 @@ fn a_report_counts_once_and_for_thirty_days() {
 }
 
 #[test]
+fn a_caller_sees_no_row_and_no_report_about_a_subdomain_that_it_does_not_cover() {
+    let mut log = log();
+    let report = |domain: &str, authors: &[&str]| v1::ReceivedDmarcReport {
+        domain: domain.into(),
+        report_id: domain.into(),
+        begin_s: 99 * 86_400,
+        end_s: 100 * 86_400,
+        rows: authors.iter().map(|&name| v1::DmarcRow { header_from: name.into(), ..rows(1).remove(0) }).collect(),
+        ..Default::default()
+    };
+    let received = v1::ReceivedDmarcDay {
+        domain: "a.example".into(),
+        reporter: "r.example".into(),
+        reports: vec![report("a.example", &["a.example", "lab.a.example"]), report("lab.a.example", &[""])],
+        ..Default::default()
+    };
+    let op = v1::AddReportDataOp { received_dmarc: Some(received.into()), ..Default::default() };
+    log.commit_in(GroupId::META, Op::AddReportData(op), 0);
+    let days = list(&log, "a.example");
+    assert!(sum(&days, "r.example") == 1 && !format!("{days:?}").contains("lab."), "{days:?}");
+    let request = v1::ListDmarcReportsRequest { days: 30, ..Default::default() };
+    let all = queries::received_dmarc_reports(&log.tables, &request, log.now, |_| true).unwrap();
+    assert_eq!(sum(&all.days, "r.example"), 3);
+}
+
+#[test]
 fn a_flood_of_reporters_and_reports_takes_nothing_from_a_known_reporter() {
     let mut log = log();
     receive(&mut log, "a.example", "known.example", "1", 99, 10);

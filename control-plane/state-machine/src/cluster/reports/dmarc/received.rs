@@ -170,7 +170,19 @@ pub fn page(
                 return Ok(reply);
             }
             bytes += value.len();
-            reply.days.push(decode(TABLE, value)?);
+            reply.days.extend(visible_part(decode(TABLE, value)?, &is_visible));
         }
     }
+}
+
+/// Removes the rows about hidden domains from a record. The reports of a domain also cover its subdomains, which may
+/// belong to another team.
+fn visible_part(mut record: v1::ReceivedDmarcDay, is_visible: impl Fn(&str) -> bool) -> Option<v1::ReceivedDmarcDay> {
+    record.reports.retain_mut(|report| {
+        let mut rows = std::mem::take(&mut report.rows);
+        rows.retain(|row| is_visible(report.author(row)));
+        report.rows = rows;
+        is_visible(&report.domain) || !report.rows.is_empty()
+    });
+    (!record.reports.is_empty() || !record.unread.is_empty()).then_some(record)
 }
