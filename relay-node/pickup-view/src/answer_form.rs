@@ -2,6 +2,7 @@
 use crate::part::safe_name;
 use bytes::Bytes;
 use futures_util::{FutureExt, stream};
+use memchr::memmem;
 use multer::Multipart;
 use std::convert::Infallible;
 
@@ -11,6 +12,11 @@ pub const MAX_ANSWER_FILES: usize = 20;
 const MAX_TEXT_BYTES: usize = 1 << 20;
 /// RFC 2046 section 5.1.1.
 const MAX_BOUNDARY_BYTES: usize = 70;
+/// The maximum size of the form's Content-Type and of the header of a part, in bytes. multer has no such limit, and
+/// takes twenty times the size of a Content-Type for its parameters.
+const MAX_HEADER_BYTES: usize = 8 << 10;
+/// The maximum number of delimiters: for the text, the files, and the end of the form.
+const MAX_DELIMITERS: usize = MAX_ANSWER_FILES + 2;
 
 /// What a recipient has entered.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -43,8 +49,13 @@ pub enum FormFault {
 impl AnswerForm {
     /// Reads a whole request body with this Content-Type.
     pub fn parse(content_type: &str, body: Bytes) -> Result<Self, FormFault> {
+        if content_type.len() > MAX_HEADER_BYTES {
+            return Err(FormFault::Malformed);
+        }
         let boundary = multer::parse_boundary(content_type).ok().filter(|b| b.len() <= MAX_BOUNDARY_BYTES);
-        let parts = Multipart::new(stream::iter([Ok::<_, Infallible>(body)]), boundary.ok_or(FormFault::Malformed)?);
+        let boundary = boundary.ok_or(FormFault::Malformed)?;
+        check_headers(&body, &boundary)?;
+        let parts = Multipart::new(stream::iter([Ok::<_, Infallible>(body)]), boundary);
         // All input is there, so the parser never waits.
         let form = Self::read(parts).now_or_never().unwrap_or(Err(FormFault::Malformed))?;
         if form.text.trim().is_empty() && form.files.is_empty() { Err(FormFault::Empty) } else { Ok(form) }
@@ -52,8 +63,7 @@ impl AnswerForm {
 
     async fn read(mut parts: Multipart<'_>) -> Result<Self, FormFault> {
         let mut form = Self::default();
-        // The text, the files, and the end of the form.
-        for _ in 0..MAX_ANSWER_FILES + 2 {
+        for _ in 0..MAX_DELIMITERS {
             let Some(part) = parts.next_field().await.map_err(|_| FormFault::Malformed)? else {
                 return Ok(form);
             };
@@ -77,6 +87,25 @@ impl AnswerForm {
         }
         Err(FormFault::TooLarge)
     }
+}
+
+/// Refuses a form in which the header of a part could be too long. multer finds the first delimiter anywhere, and the
+/// others at the start of a line.
+fn check_headers(body: &[u8], boundary: &str) -> Result<(), FormFault> {
+    let delimiter = format!("\r\n--{boundary}");
+    let first = memmem::find(body, format!("--{boundary}").as_bytes()).ok_or(FormFault::Malformed)?;
+    let (_, rest) = body.split_at(first + "--".len() + boundary.len());
+    let further = memmem::find_iter(rest, &delimiter).map(|at| rest.split_at(at + delimiter.len()).1);
+    for (count, part) in [rest].into_iter().chain(further).enumerate() {
+        if count == MAX_DELIMITERS {
+            return Err(FormFault::TooLarge);
+        }
+        let is_unfinished = |start: &[u8]| !start.starts_with(b"--") && memmem::find(start, b"\r\n\r\n").is_none();
+        if part.get(..MAX_HEADER_BYTES).is_some_and(is_unfinished) {
+            return Err(FormFault::Malformed);
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -103,6 +132,25 @@ mod tests {
     fn a_file_name_keeps_its_letters_and_loses_its_path() {
         let form = parse(&[("name=\"files\"; filename=\"../%22Befund ä\u{202e}.pdf\"", "x")]).unwrap();
         assert_eq!(form.files[0].name, "_Befund ä_.pdf");
+    }
+
+    #[test]
+    fn a_long_header_is_refused_before_its_parameters_take_memory() {
+        let parameters = ";a=b".repeat(1 << 20);
+        let text = "--b\r\nContent-Disposition: form-data; name=\"text\"\r\n\r\na\r\n";
+        let long = format!("--b\r\nContent-Type: a/b{parameters}\r\n\r\na\r\n");
+        for (further, parts) in
+            [("", format!("x{long}")), ("", format!("{text}{long}")), (&*parameters, text.to_owned())]
+        {
+            let content_type = format!("multipart/form-data; boundary=b{further}");
+            let body = Bytes::from(parts + "--b--\r\n");
+            let memory = allocation_counter::measure(|| {
+                assert_eq!(AnswerForm::parse(&content_type, body).map(drop), Err(FormFault::Malformed));
+            });
+            assert!(memory.bytes_max < 10_000, "{memory:?}");
+        }
+        let file = parse(&[(&format!("name=\"files\"; filename=\"{}\"", "€".repeat(255)), &parameters)]).unwrap();
+        assert_eq!(file.files[0].content.len(), parameters.len());
     }
 
     #[test]
