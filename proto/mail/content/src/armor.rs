@@ -121,7 +121,7 @@ fn is_boundary(line: &[u8]) -> bool {
 }
 
 /// The armor headers end with an empty line. Some mail programs put a no-break space there.
-fn ends_headers(line: &[u8]) -> bool {
+pub(crate) fn ends_headers(line: &[u8]) -> bool {
     matches!(line.trim_ascii(), b"" | b"\xc2\xa0" | b"\xa0")
 }
 

@@ -4,20 +4,33 @@ use crate::{
     armor::{self, MESSAGE, PRIVACY_ENHANCED, SIGNED_MESSAGE},
     cms, header_protection,
     mime::{ContentType, Entity, entities},
-    openpgp, pem, relabelled,
+    openpgp, pem,
+    readable::has_text_beside_ciphertext,
+    relabelled,
     smime::{self, Context},
 };
 use std::borrow::Cow;
 
 /// The maximum number of nested layers that are inspected. A message that is signed, encrypted and
 /// signed again has three.
-const MAX_LAYERS: usize = 4;
+pub(crate) const MAX_LAYERS: usize = 4;
 
 /// Checks the protection of `message`, whose lines end in CRLF, at `now` (seconds since 1970). The
 /// result is empty if no known protection is found.
 ///
 /// Only the outermost signature counts. Encryption inside it is reported too.
 pub fn check(message: &[u8], trust: &Trust, now: u64) -> Vec<Finding> {
+    let mut findings = check_layers(message, trust, now);
+    for finding in &mut findings {
+        if finding.encrypted == Encrypted::Yes && has_text_beside_ciphertext(message) {
+            finding.encrypted = Encrypted::No;
+            "only a part of the message is encrypted: readable text stands beside it".clone_into(&mut finding.reason);
+        }
+    }
+    findings
+}
+
+fn check_layers(message: &[u8], trust: &Trust, now: u64) -> Vec<Finding> {
     let raw = message;
     let message = Entity::parse(message);
     let sender = address::sender(&message);
@@ -99,10 +112,28 @@ pub fn signs_header(message: &[u8]) -> bool {
     header_protection::compare(&Entity::parse(message), &Entity::parse(&content)).is_some()
 }
 
+/// Whether the outermost layer is a signature that can be read and is not known to be false. Its key is not judged.
+pub fn is_signed(message: &[u8]) -> bool {
+    match outermost(message) {
+        Layer::Open(finding, _) | Layer::Closed(finding) => {
+            matches!(finding.signed, Signed::Pass | Signed::Neutral | Signed::Policy)
+        }
+        Layer::None => false,
+    }
+}
+
 /// Whether the whole body is encrypted. Up to three signatures may stand around the encryption.
 pub fn is_encrypted(message: &[u8]) -> bool {
+    encryption_format(message).is_some()
+}
+
+/// Returns the format of the encryption, if the message [is encrypted](is_encrypted).
+pub fn encryption_format(message: &[u8]) -> Option<ContentFormat> {
     let inside = inside_signatures(message);
-    matches!(outermost(&inside), Layer::Closed(finding) if finding.encrypted == Encrypted::Yes)
+    let Layer::Closed(finding) = outermost(&inside) else {
+        return None;
+    };
+    (finding.encrypted == Encrypted::Yes && !has_text_beside_ciphertext(message)).then_some(finding.kind)
 }
 
 /// Returns the entity inside the signatures that cover the whole body, or `message` if there are none. They
@@ -123,7 +154,7 @@ pub(crate) fn inside_signatures(message: &[u8]) -> Cow<'_, [u8]> {
 }
 
 /// Returns the entity that the outermost layer signs.
-fn signed_entity(message: &[u8]) -> Option<Cow<'_, [u8]>> {
+pub(crate) fn signed_entity(message: &[u8]) -> Option<Cow<'_, [u8]>> {
     let entity = Entity::parse(message);
     let content_type = entity.content_type().ok()?;
     if content_type.kind == "multipart/signed" {
@@ -154,7 +185,7 @@ pub(crate) fn smime_signature(message: &[u8]) -> Option<SmimeSignature<'_>> {
 }
 
 /// Returns the format that the `protocol` of `multipart/signed` names.
-fn signature_format(content_type: &ContentType) -> Option<ContentFormat> {
+pub(crate) fn signature_format(content_type: &ContentType) -> Option<ContentFormat> {
     match content_type.parameter("protocol")?.to_ascii_lowercase().as_str() {
         "application/pkcs7-signature" | "application/x-pkcs7-signature" => Some(ContentFormat::Smime),
         "application/pgp-signature" => Some(ContentFormat::Openpgp),

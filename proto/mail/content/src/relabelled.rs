@@ -5,6 +5,7 @@ use crate::{
     cms::{self, Cms},
     mime::{ContentType, Entity},
     protect::push_base64,
+    readable::has_only_parts,
 };
 use memchr::memmem;
 use std::borrow::Cow;
@@ -126,6 +127,7 @@ fn is_empty_text(part: &[u8]) -> bool {
         _ if part.len() > CONTROL_PART_WINDOW => false,
         Ok(content_type) if content_type.kind == "multipart/alternative" => {
             entity.unencoded_parts(&content_type).is_some_and(|parts| parts.into_iter().all(is_empty))
+                && has_only_parts(&entity, &content_type)
         }
         _ => is_empty(part),
     }

@@ -22,6 +22,7 @@ mod paths;
 mod pem;
 mod pkcs12;
 mod protect;
+mod readable;
 mod relabelled;
 mod revocations;
 mod smime;
