@@ -1,6 +1,7 @@
 //! The certificates that relays have learnt from partners' signed mail.
 use crate::{CallError, Cluster};
 use sealane_wire::v1::{self, learnt_keys_client::LearntKeysClient};
+use std::collections::HashMap;
 use tonic::Code;
 
 impl Cluster {
@@ -10,7 +11,8 @@ impl Cluster {
         let mut page_token = 0;
         loop {
             let page = self.ask_first(|channel| async move {
-                let request = v1::ListLearntKeysRequest { address: address.to_owned(), page_token };
+                let request =
+                    v1::ListLearntKeysRequest { address: address.to_owned(), page_token, ..Default::default() };
                 LearntKeysClient::new(channel).list_learnt_keys(request).await
             });
             let page = match page.await {
@@ -28,6 +30,26 @@ impl Cluster {
                 return Ok(all);
             }
         }
+    }
+
+    /// Returns the entries of each of these canonical `addresses`, with their certificates. An address is left out if
+    /// the caller may not see them, or the cluster cannot tell.
+    pub async fn learnt_certificates(&self, addresses: &[String]) -> HashMap<String, Vec<v1::LearntKey>> {
+        let mut all = HashMap::new();
+        for addresses in addresses.chunks(v1::LearntKey::MAX_BATCH) {
+            let page = self.ask_first(|channel| async move {
+                let request = v1::ListLearntKeysRequest { addresses: addresses.to_vec(), ..Default::default() };
+                LearntKeysClient::new(channel).list_learnt_keys(request).await
+            });
+            let Some(page) = page.await.ok().filter(|page| page.has_certificates) else {
+                break;
+            };
+            all.extend(addresses.iter().map(|address| (address.clone(), Vec::new())));
+            for entry in page.keys {
+                all.entry(entry.address.clone()).or_default().push(entry);
+            }
+        }
+        all
     }
 
     /// Blocks the learnt certificates of an address, and returns their number.

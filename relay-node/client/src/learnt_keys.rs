@@ -32,7 +32,7 @@ impl LearntKeyClient {
         Ok(self.leader.ask(CALL_TIMEOUT, &call).await?.changed > 0)
     }
 
-    /// Returns the usable entries for the domains and addresses of `wanted`. While group 0 has no leader, any
+    /// Returns the entries for the domains and addresses of `wanted`. While group 0 has no leader, any
     /// replica answers.
     pub async fn find(&self, wanted: &[v1::LearntKey]) -> anyhow::Result<Vec<v1::LearntKey>> {
         let mut found = Vec::new();

@@ -3,9 +3,7 @@ use crate::{members::proposer::Proposer, raft::Group, service::caller::actor};
 use sealane_policy::user_key_name;
 use sealane_state_machine::policy::learnt_keys;
 use sealane_types::GroupId;
-use sealane_wire::v1::{
-    self, LearntKey, command::Op, learnt_key::State, learnt_key_op::Change, learnt_keys_server::LearntKeys,
-};
+use sealane_wire::v1::{self, LearntKey, command::Op, learnt_key_op::Change, learnt_keys_server::LearntKeys};
 use std::time::Duration;
 use tokio::time::timeout;
 use tonic::{Request, Response, Status};
@@ -87,12 +85,16 @@ impl LearntKeys for LearntKeysRpc {
         if !request.keys.is_empty() {
             let _ = timeout(USE_TIMEOUT, self.change(Change::MarkUsed(request), String::new())).await;
         }
-        let keys = found.into_iter().flatten().filter(|entry| entry.state() == State::Usable).collect();
-        Ok(Response::new(v1::LearntKeyPage { keys, next_page_token: 0 }))
+        // An entry that has ended has no certificate, and tells the relay why there is no key.
+        let keys = found.into_iter().flatten().collect();
+        Ok(Response::new(v1::LearntKeyPage { keys, ..Default::default() }))
     }
 
     async fn list_learnt_keys(&self, request: Request<v1::ListLearntKeysRequest>) -> Reply<v1::LearntKeyPage> {
         let request = request.into_inner();
+        if request.addresses.len() > LearntKey::MAX_BATCH {
+            return Err(Status::invalid_argument("addresses: too many"));
+        }
         let meta = self.replica(false)?;
         let address = (!request.address.is_empty()).then(|| canonical(&request.address)).transpose()?;
         let first = u16::try_from(request.page_token).unwrap_or(learnt_keys::BUCKETS);
@@ -100,6 +102,13 @@ impl LearntKeys for LearntKeysRpc {
         let page = meta.read(|tables| {
             let mut page = v1::LearntKeyPage::default();
             let without_chain = |entry| LearntKey { chain: Vec::new(), ..entry };
+            if !request.addresses.is_empty() {
+                for address in &request.addresses {
+                    page.keys.extend(learnt_keys::of_address(tables, address)?);
+                }
+                page.has_certificates = true;
+                return Ok(page);
+            }
             if let Some(address) = address {
                 page.keys.extend(learnt_keys::of_address(tables, &address)?.into_iter().map(without_chain));
                 return Ok(page);
