@@ -6,34 +6,42 @@
 //!                 └─► 550 or 451                  └─► bounced or deferred
 //! ```
 //!
-//! The planner in `sealane-policy` says what each recipient is owed, and this module finds the keys
-//! for it. The queue stores each message as it was received. The signed, encrypted or decrypted form exists
+//! The planner in `sealane-policy` says what each recipient is owed, this module finds the keys for it, and
+//! [`sealane_policy::decision`] says what becomes of both. The queue stores each message as it was received. The signed, encrypted or decrypted form exists
 //! only for the duration of one delivery attempt.
 mod addressee;
+mod ciphertext_check;
 mod decryption;
-mod demands;
+mod facts;
 mod finder;
 mod keys;
 mod learning;
+mod outbound;
 mod plan;
 mod revocation_lists;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests;
 
+pub(crate) use ciphertext_check::ProtectionMetrics;
+pub(crate) use facts::MessageFacts;
 pub(crate) use finder::{DiscoveredKeys, KeyFinder};
-pub(crate) use plan::{MessageFacts, OutboundMessage, Plan, ProtectionFailure, RecipientKeys, RewrittenContent};
+pub(crate) use outbound::OutboundMessage;
+pub(crate) use plan::{Plan, RecipientKeys, RewrittenContent};
+pub(crate) use sealane_policy::decision::ProtectionFailure;
 
 use crate::memory::{body_cache::BodyCache, budget::Reservation};
 use addressee::Addressee;
 use decryption::KeyOwners;
-use keys::{KeyCache, Keys, MessageKeys, Signers};
+use keys::{KeyCache, Keys, MessageKeys};
 use sealane_content::ProtectError;
 use sealane_evidence::{SigningKey, reseal};
-use sealane_policy::{Encryption, PolicySnapshot, ProtectionRule};
+use sealane_policy::{
+    Encryption, PolicySnapshot, ProtectionRule,
+    decision::{KeyState, Reader},
+};
 use sealane_runtime::world;
-use sealane_types::{DomainName, MessageId};
-use sealane_wire::v1::Omission;
+use sealane_types::MessageId;
 use std::{collections::BTreeSet, sync::Arc};
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
@@ -48,7 +56,7 @@ const MAX_CONCURRENT_BYTES: usize = 8 << 20;
 pub(crate) enum Lookup {
     /// A client waits, and only required encryption can refuse its message.
     Required,
-    /// A client waits, and Content rules judge preferred encryption too.
+    /// A client waits, and preferred encryption matters too: to Content rules, or to the format of a required signature.
     All,
     /// For all who are owed encryption, after any fetch of a CRL that is under way.
     Delivery,
@@ -74,6 +82,7 @@ pub(crate) struct Protector {
     kept: BodyCache,
     permits: Semaphore,
     trace_key: watch::Receiver<Option<Arc<SigningKey>>>,
+    metrics: ProtectionMetrics,
 }
 
 impl Protector {
@@ -83,6 +92,7 @@ impl Protector {
         finder: KeyFinder,
         kept: BodyCache,
         trace_key: watch::Receiver<Option<Arc<SigningKey>>>,
+        metrics: ProtectionMetrics,
     ) -> Self {
         Self {
             hostname,
@@ -92,6 +102,7 @@ impl Protector {
             kept,
             permits: Semaphore::new(MAX_CONCURRENT_REWRITES as usize),
             trace_key,
+            metrics,
         }
     }
 
@@ -137,9 +148,7 @@ impl Protector {
     /// until the operator has corrected the policy.
     fn unusable(domain: &str, e: &ProtectError) -> ProtectionFailure {
         tracing::error!(domain, error = %e, "mail of a domain cannot be signed or encrypted");
-        ProtectionFailure::temporary(format!(
-            "Protection of {domain} does not work: {e}. Its policy document has to be corrected"
-        ))
+        ProtectionFailure::unusable_keys(domain, e)
     }
 
     /// Looks up the recipients' keys that are not in the policy. The `messages` are then ready to be planned.
@@ -183,10 +192,7 @@ impl Protector {
             };
             let chosen = keys.choose(recipient, discovered, now).ok().map(|keys| keys.fingerprints());
             let names: Vec<_> = recipient.address.names().collect();
-            if own.of_mailbox(&names, now).make_encryption_futile(chosen.as_deref()) {
-                recipient.owed.encryption = Encryption::Never;
-                recipient.stays_in_clear = Some(Omission::OwnMailbox);
-            }
+            recipient.is_own_mailbox |= own.of_mailbox(&names, now).make_encryption_futile(chosen.as_deref());
         }
     }
 
@@ -199,11 +205,14 @@ impl Protector {
         discovered: &DiscoveredKeys,
         now: u64,
     ) -> BTreeSet<usize> {
-        let keys = self.usable_keys(policy, outbound);
-        keys.map_or_else(BTreeSet::new, |keys| outbound.pickups(&keys, discovered, now))
+        let Some(keys) = self.usable_keys(policy, outbound).filter(|_| outbound.allows_pickup(policy)) else {
+            return BTreeSet::new();
+        };
+        let (message, readers) = outbound.for_decision(policy, None, &keys, discovered, now);
+        message.pickups(&Vec::from_iter(&readers)).0.iter().map(|reader| reader.index).collect()
     }
 
-    /// Whether a web page may show `outbound` to its recipients in place of the mail.
+    /// Whether a web page may show `outbound` to its recipients in place of the mail, which they would get unencrypted.
     pub(crate) fn may_show(
         &self,
         policy: &PolicySnapshot,
@@ -211,8 +220,15 @@ impl Protector {
         discovered: &DiscoveredKeys,
         now: u64,
     ) -> bool {
-        let keys = self.usable_keys(policy, outbound);
-        keys.is_some_and(|keys| outbound.may_be_shown(&keys, discovered, now))
+        self.usable_keys(policy, outbound).is_some_and(|keys| {
+            let (message, readers) = outbound.for_decision(policy, None, &keys, discovered, now);
+            let is_in_clear = |reader: &Reader<'_>| match reader.encryption() {
+                Encryption::Required => false,
+                Encryption::Preferred => matches!(reader.key, KeyState::Missing(_)),
+                Encryption::Never => true,
+            };
+            readers.iter().all(|reader| message.may_be_web_page(reader) && is_in_clear(reader))
+        })
     }
 
     /// Whether [`Self::parts`] may split `outbound`. This needs no content.
@@ -223,8 +239,10 @@ impl Protector {
         discovered: &DiscoveredKeys,
         now: u64,
     ) -> bool {
-        let keys = self.usable_keys(policy, outbound);
-        keys.is_some_and(|keys| outbound.may_have_parts(&keys, discovered, now))
+        self.usable_keys(policy, outbound).is_some_and(|keys| {
+            let (message, readers) = outbound.for_decision(policy, None, &keys, discovered, now);
+            message.may_have_parts(&Vec::from_iter(&readers))
+        })
     }
 
     /// Splits `outbound` into the messages whose recipients can share a content.
@@ -236,10 +254,12 @@ impl Protector {
         discovered: &DiscoveredKeys,
         now: u64,
     ) -> Vec<OutboundMessage> {
-        match self.usable_keys(policy, outbound) {
-            Some(keys) => outbound.parts(&keys, facts, discovered, now),
-            None => vec![outbound.clone()],
-        }
+        let Some(keys) = self.usable_keys(policy, outbound).filter(|_| outbound.recipients.len() > 1) else {
+            return vec![outbound.clone()];
+        };
+        let (message, readers) = outbound.for_decision(policy, Some(facts), &keys, discovered, now);
+        let recipients = |part: Vec<&Reader<'_>>| part.iter().map(|r| outbound.recipients[r.index].clone()).collect();
+        message.parts(&Vec::from_iter(&readers)).into_iter().map(|part| outbound.to(recipients(part))).collect()
     }
 
     /// Returns the numbers of the recipients of `outbound` whose required encryption has a key in the policy.
@@ -269,36 +289,6 @@ impl Protector {
         self.message_keys(policy, outbound).ok().filter(|keys| !keys.0.is_empty())
     }
 
-    /// Decides how a message is signed and encrypted for the recipients of `outbound`.
-    pub(crate) fn plan(
-        &self,
-        policy: &PolicySnapshot,
-        outbound: &OutboundMessage,
-        facts: &MessageFacts,
-        discovered: &DiscoveredKeys,
-        now: u64,
-    ) -> Result<Plan, ProtectionFailure> {
-        let keys = self.message_keys(policy, outbound)?;
-        let signer = outbound.signer(facts);
-        let own =
-            policy.protections().of(signer).filter(|_| outbound.has_signers()).map(|rule| self.keys(policy, rule));
-        let own = own.transpose()?;
-        let mut plan = if keys.0.is_empty() && own.is_none() {
-            outbound.plan_without_keys(facts)?
-        } else {
-            let unusable = |e| Self::unusable(signer.as_str(), &e);
-            let author = facts.author(policy);
-            let signers = own.as_ref().map(|own| own.signers(&author, now)).transpose();
-            let signers: Signers<'_> = signers.map_err(unusable)?.unwrap_or_default();
-            let plan = outbound.plan(&keys, signers, facts, discovered, policy, now)?;
-            let signature = signers.applied(plan.sign, now).map_err(unusable)?;
-            Plan { signature, author, ..plan }
-        };
-        plan.signer = Some(signer.clone());
-        plan.handling = outbound.handling(policy, &plan, &keys, facts, discovered, now);
-        Ok(plan)
-    }
-
     /// Returns the signed message, or `None` if the plan has no signature.
     pub(crate) fn signed(
         &self,
@@ -307,9 +297,7 @@ impl Protector {
         message: &[u8],
         now: u64,
     ) -> Result<Option<Vec<u8>>, ProtectionFailure> {
-        let Some(rule) =
-            plan.signer.as_ref().and_then(|signer| policy.protections().of(signer)).filter(|_| plan.sign.is_some())
-        else {
+        let Some(rule) = policy.protections().of(&plan.signer).filter(|_| plan.sign.is_some()) else {
             return Ok(None);
         };
         let keys = self.keys(policy, rule)?;
@@ -318,29 +306,24 @@ impl Protector {
         signed.map_err(|e| Self::unusable(&rule.document().name, &e))
     }
 
-    /// Signs and encrypts a message according to `plan`. Returns `None` if the plan leaves it
-    /// unchanged.
+    /// Signs and encrypts a message according to `plan`.
     pub(crate) fn make(
         &self,
         policy: &PolicySnapshot,
-        domain: &DomainName,
         plan: &Plan,
-        message: Vec<u8>,
+        mut message: Vec<u8>,
         now: u64,
-    ) -> Result<Option<Vec<u8>>, ProtectionFailure> {
-        if let Some(failure) = &plan.obstacle {
-            return Err(failure.clone());
+    ) -> Result<Vec<u8>, ProtectionFailure> {
+        let mut format = plan.format;
+        // This frees the unsigned message before the encryption, to limit memory use.
+        if let Some(signed) = self.signed(policy, plan, &message, now)? {
+            message = signed;
+            // The signature has hidden the subject.
+            format.hides_subject = false;
         }
-        let signed = self.signed(policy, plan, &message, now)?;
-        let Some(encryption) = &plan.encryption else {
-            return Ok(signed);
-        };
-        // The signature, if there is one, has hidden the subject.
-        let format =
-            sealane_content::Format { hides_subject: plan.format.hides_subject && signed.is_none(), ..plan.format };
-        // Free the unsigned message before encrypting, to limit memory use.
-        let message = signed.unwrap_or(message);
-        let encrypted = encryption.apply(format, &message);
-        encrypted.map(Some).map_err(|e| Self::unusable(domain.as_str(), &e))
+        match &plan.encryption {
+            Some(keys) => keys.apply(format, &message).map_err(|e| Self::unusable(plan.signer.as_str(), &e)),
+            None => Ok(message),
+        }
     }
 }

@@ -7,6 +7,7 @@ mod judges;
 mod model;
 mod readable;
 mod repairs;
+mod required;
 mod rewrites;
 mod structure;
 mod tenant;

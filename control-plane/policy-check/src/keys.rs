@@ -1,23 +1,33 @@
 //! Reads the certificates and keys of Protection documents, for explanations. It needs no private key, because only
 //! relays get those.
 use sealane_content::{
-    DOMAIN_AUTHORITIES, Keyring, Recipients, SignerRule, SigningCertificate, Trust, certificate_fingerprint,
+    CertifiedPartner, DOMAIN_AUTHORITIES, Keyring, Recipients, SignerRule, SigningCertificate, Trust,
+    certificate_fingerprint, is_automatic_reply, is_invitation,
 };
-use sealane_policy::{KeyLookup, MailboxKeys, RecipientKeys};
-use sealane_records::v1::{ProtectionDocument, SmimeKey};
+use sealane_policy::{
+    KeyLookup, MailboxKeys, RecipientKeys,
+    decision::{Content, Formats},
+};
+use sealane_records::v1::{LearntKey, ProtectionDocument, SmimeKey};
 use std::{cell::RefCell, collections::HashMap, rc::Rc};
+
+/// The entries of learnt certificates, by their canonical addresses. Of any other address, nothing is known.
+pub type LearntKeys = HashMap<String, Vec<LearntKey>>;
 
 /// The keys of one policy at one instant. Each document is parsed when it is first needed.
 #[derive(Debug)]
 pub struct PolicyKeys {
     now: u64,
     parsed: RefCell<HashMap<String, Rc<Parsed>>>,
+    learnt: LearntKeys,
 }
 
 #[derive(Debug)]
 struct Parsed {
     certificates: Recipients,
     keyring: Keyring,
+    /// The roots of the certificates that are learnt, with the CRLs of the policy.
+    learning: Option<Trust>,
     default: Option<SigningCertificate>,
     /// The certificates of users, by each of their addresses.
     users: HashMap<String, Vec<Rc<SigningCertificate>>>,
@@ -26,7 +36,22 @@ struct Parsed {
 impl PolicyKeys {
     /// Judges validity at `now`, in seconds since 1970.
     pub fn at(now: u64) -> Self {
-        Self { now, parsed: RefCell::default() }
+        Self { now, parsed: RefCell::default(), learnt: LearntKeys::new() }
+    }
+
+    /// Adds what is known of learnt certificates.
+    pub fn with_learnt(self, learnt: LearntKeys) -> Self {
+        Self { learnt, ..self }
+    }
+
+    /// Whether a relay would use the certificate in a learnt `entry` of `document`.
+    fn accepts_learnt(&self, document: &ProtectionDocument, entry: &LearntKey) -> bool {
+        let chain: Vec<&[u8]> = entry.chain.iter().map(|der| &der[..]).collect();
+        let parsed = self.of(document);
+        let validate = |(trust, (own, issuers)): (_, (&&[u8], _))| {
+            CertifiedPartner::new(&entry.address, own, issuers, trust, self.now)
+        };
+        parsed.learning.as_ref().zip(chain.split_first()).and_then(validate).is_some()
     }
 
     fn of(&self, document: &ProtectionDocument) -> Rc<Parsed> {
@@ -46,9 +71,11 @@ impl Parsed {
         }
         let mut certificates = Recipients::from_pem(document.recipients_pem.as_bytes()).unwrap_or_default();
         let lists = Trust::new(SignerRule::Address).with_revocations(document.revocations_pem.as_bytes());
-        certificates.revoke(&lists.unwrap_or_default());
+        let lists = lists.unwrap_or_else(|_| Trust::new(SignerRule::Address));
+        certificates.revoke(&lists);
         Self {
             certificates,
+            learning: document.learning.as_ref().and_then(|own| lists.with_roots(own.roots_pem.as_bytes()).ok()),
             keyring: Keyring::read(document.recipient_keys.as_bytes()).unwrap_or_default(),
             default: document.smime.as_ref().and_then(certificate),
             users,
@@ -90,8 +117,13 @@ impl KeyLookup for PolicyKeys {
         MailboxKeys { of_user: of(names), of_domain }
     }
 
+    fn has_learnt(&self, document: &ProtectionDocument, address: &str) -> Option<bool> {
+        let mut own = self.learnt.get(address)?.iter().filter(|entry| entry.domain == document.name);
+        Some(own.any(|entry| self.accepts_learnt(document, entry)))
+    }
+
     /// Chooses as [`sealane_content::Identities::signer`] does.
-    fn signs(&self, document: &ProtectionDocument, names: &[String]) -> Result<bool, String> {
+    fn signing(&self, document: &ProtectionDocument, names: &[String]) -> (Formats, Option<String>) {
         let parsed = self.of(document);
         let best = |names: &[String]| {
             names.iter().find_map(|name| {
@@ -100,7 +132,16 @@ impl KeyLookup for PolicyKeys {
             })
         };
         let smime = best(names).or(parsed.default.as_ref()).or_else(|| best(&authorities(document)));
-        smime.map_or(Ok(()), |own| own.check_signing(self.now)).map_err(|why| why.to_string())?;
-        Ok(smime.is_some() || document.openpgp.is_some())
+        let fault = smime.and_then(|own| own.check_signing(self.now).err()).map(|why| why.to_string());
+        (Formats { smime: smime.is_some(), openpgp: document.openpgp.is_some() }, fault)
+    }
+
+    fn content(&self, header: &str) -> Content {
+        let header = header.as_bytes();
+        Content {
+            is_invitation: is_invitation(header),
+            is_automatic_reply: is_automatic_reply(header),
+            ..Content::default()
+        }
     }
 }

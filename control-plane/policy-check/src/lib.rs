@@ -11,7 +11,7 @@ mod keys;
 
 pub use dropped::dropped_keys;
 pub use expectations::{Change, Halves, failing_cases};
-pub use keys::PolicyKeys;
+pub use keys::{LearntKeys, PolicyKeys};
 
 use sealane_content::{Identity, Keyring, OpenpgpKey, Recipients, SignerRule, Trust, certified_addresses};
 use sealane_policy::{Document, FieldError, PolicySnapshot, SmimeEntry, smime_entries, user_key_name};

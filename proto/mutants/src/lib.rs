@@ -76,7 +76,7 @@ pub enum Mutant {
     VerifiesForgedTrace = 27,
     /// A signature by a revoked OpenPGP key is accepted.
     PassesRevokedKey = 28,
-    /// Mail that must be encrypted is sent unencrypted if its recipient has no key.
+    /// The table that decides on encryption always answers "in clear".
     SendsRequiredUnencrypted = 29,
     /// A submission whose idempotency key is in use is queued as a second message.
     QueuesRepeatedKey = 30,
@@ -110,6 +110,14 @@ pub enum Mutant {
     AcceptsAnotherTenant = 44,
     /// A body is delivered without verifying its checksum.
     SkipsBodyCheck = 45,
+    /// Content leaves without the check that it is ciphertext.
+    SkipsCiphertextCheck = 46,
+    /// A certificate is learnt although it only travels with a signature.
+    LearnsAnyCertificate = 47,
+    /// A reply address is recognised only in the domains in which the present policy makes one.
+    ForgetsReplyAddresses = 48,
+    /// A reply address is honoured whatever its code.
+    AcceptsAnyReplyCode = 49,
 }
 
 /// Whether this process breaks the rule of that [`Mutant`]: never, in a product build.

@@ -93,7 +93,8 @@ impl Trial<'_> {
         if let Some(open) = open.next() {
             return Err(Failure::Depends(format!("depends on {open}: {}", way_to_state(&open.fact))));
         }
-        if expect.is_picked_up.is_some() && explanation.deliveries.iter().any(|delivery| delivery.is_key_unknown) {
+        if expect.is_picked_up.is_some() && explanation.deliveries.iter().any(|delivery| delivery.unknown_key.is_some())
+        {
             return Err(Failure::Depends(format!(
                 "depends on whether a key is published: {}",
                 way_to_state(&Fact::PublishedKey)

@@ -13,6 +13,7 @@ mod next_hop;
 mod protection;
 mod providers;
 mod queued;
+mod recipient_keys;
 mod tenant;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
@@ -23,7 +24,8 @@ pub use delivery::Delivery;
 pub use flow::FlowStep;
 pub use given::{Fact, Given, KeyLookup, NotAsked, RecipientKeys};
 pub use next_hop::NextHop;
-pub use protection::OwedProtection;
+pub use protection::{Leaving, OwedProtection};
+pub use recipient_keys::KeySources;
 
 use crate::{Action, Draft, FinalRecipient, Listener, PolicySnapshot};
 use admission::Client;
@@ -239,8 +241,10 @@ fn rehearse(
         draft.note_forwarded();
     }
     out.forwarded = draft.may_be_forwarded(policy);
-    let answered =
-        client.submitter.filter(|_| !out.forwarded).and_then(|_| policy.behind_unverified_reply_address(&question.to));
+    let answered = client
+        .submitter
+        .filter(|_| !out.forwarded)
+        .and_then(|_| policy.behind_unverified_reply_address(&question.from, &question.to));
     let taken = admission::recipient(policy, question, answered.as_ref(), client, out)?;
     let (recipient, unanswered) = directory::expand(policy, client.role(), taken, given)?;
     let named = recipient.named.clone();

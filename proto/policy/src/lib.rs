@@ -12,6 +12,7 @@ mod access;
 mod address;
 mod admission;
 mod content;
+pub mod decision;
 mod destination;
 mod directory;
 mod dkim;
@@ -54,8 +55,8 @@ pub use domain::{
 pub use egress::warm_up::{day_limit, source_of};
 pub use expectation::{Failure, MAX_CASES, Trial};
 pub use explain::{
-    Delivery, Explanation, Fact, FlowStep, Given, KeyLookup, NextHop, NotAsked, OwedProtection, Question,
-    RecipientKeys, Source, explain, explain_message,
+    Delivery, Explanation, Fact, FlowStep, Given, KeyLookup, KeySources, Leaving, NextHop, NotAsked, OwedProtection,
+    Question, RecipientKeys, Source, explain, explain_message,
 };
 pub use flow::{Action, Candidate, FlowPlan, FlowRule, Match, ReceivedMessage, RouteGone, Undecided};
 pub use plan::{

@@ -32,10 +32,10 @@ pub use certified::{MAX_CERTIFIED_BYTES, check_certified_size};
 pub use decryption::{Entitlement, Entitlements, MailboxKeys};
 pub use draft::{Draft, ExpandedRecipient, FlowRefusal, FlowRefusalCause, Rewrite, TooManyRecipients};
 
-use crate::{CanonicalAddress, DirectoryPaths, Encryption, PolicySnapshot, ProtectionRule};
+use crate::{CanonicalAddress, DirectoryPaths, Encryption, FormatChoice, PolicySnapshot, ProtectionRule};
 use graph::AddressGraph;
 use sealane_mutants::mutant;
-use sealane_records::v1::{self, content_document::Otherwise};
+use sealane_records::v1::{self, Omission, content_document::Otherwise};
 use sealane_smtp::xtext;
 use sealane_types::{DomainName, Mailbox, ReversePath};
 use std::{
@@ -49,7 +49,7 @@ use std::{
 const MAX_STORED_RULES: usize = 32;
 /// The maximum number of authors that a stored plan names. They matter only to rules that are added later.
 const MAX_STORED_AUTHORS: usize = 8;
-/// The maximum number of documents in which a key is sought that only the stored plan asks for.
+/// The maximum number of documents that ask for a recipient's encryption, and in which its key is sought.
 const MAX_KEY_DOCUMENTS: usize = 8;
 
 /// A mailbox that gets a message, after aliases and groups have been expanded.
@@ -123,8 +123,7 @@ pub struct Owed {
     pub is_excepted: bool,
     /// Whether its required encryption had a key when the message was accepted.
     pub had_key: bool,
-    /// The Protection documents that may have its key, the best first. The first also decides whether a key
-    /// is looked up, and what happens without one.
+    /// The Protection documents that may have its key, the best first.
     pub documents: Vec<DomainName>,
     /// Whether the message was accepted as one that the relay signs.
     pub signature: bool,
@@ -133,6 +132,20 @@ pub struct Owed {
     /// The addresses by which the message was sent to the recipient, in lower case. If its header shows
     /// one of them, this is no blind copy.
     pub names: Vec<Arc<str>>,
+}
+
+impl Owed {
+    /// Notes that `document` asks for this `setting`. The keys of one that asks for less still count, so that asking
+    /// for more never fails where asking for less would encrypt.
+    fn tighten(&mut self, setting: Encryption, document: Option<DomainName>) {
+        let position = if setting > self.encryption { 0 } else { self.documents.len() };
+        self.encryption = self.encryption.max(setting);
+        if let Some(document) = document.filter(|document| position == 0 || !self.documents.contains(document)) {
+            self.documents.retain(|known| *known != document);
+            self.documents.insert(position, document);
+            self.documents.truncate(MAX_KEY_DOCUMENTS);
+        }
+    }
 }
 
 /// The content protection of a message.
@@ -145,8 +158,19 @@ pub struct ProtectionPlan {
     pub signers: Vec<DomainName>,
     /// Whether the sender has asked for a signature, so that the message fails without one.
     pub is_signature_asked: bool,
+    /// As in the stored plan.
+    pub checkable_signature: Option<v1::CheckableSignature>,
+    /// Whether an outsider may have chosen the From field, so that no signature may vouch for it.
+    pub is_outsiders_mail: bool,
     /// What each of the [`Mail::recipients`] is owed, in their order.
     pub owed: Vec<Owed>,
+}
+
+impl ProtectionPlan {
+    /// Returns the name of the document that signs for `author`, if any does.
+    pub fn signer(&self, author: Option<&Mailbox>) -> &DomainName {
+        self.signers.iter().find(|own| Some(*own) == author.and_then(Mailbox::domain)).unwrap_or(&self.domain)
+    }
 }
 
 /// Why a Protection document concerns a message, which decides how much of it applies.
@@ -190,10 +214,10 @@ impl PolicySnapshot {
             }
         }
         let is_signature_asked = stored.is_some_and(|plan| plan.asked_signature);
-        if let Some(&(rule, _)) = rules.first()
-            && let Some(strictest) = self.apply_asked(rule, mail, &mut owed)
-        {
-            candidates.push((rule.document().name.as_str(), strictest, Concern::Sender));
+        let first = rules.first().map(|(rule, _)| *rule);
+        if let Some(strictest) = self.apply_asked(first, mail, &mut owed) {
+            let name = first.map(|rule| &rule.document().name).or(stored.map(|plan| &plan.protecting_domain));
+            candidates.extend(name.map(|name| (name.as_str(), strictest, Concern::Sender)));
         }
         if let Some(stored) = stored
             && let Some(strictest) = apply_stored(stored, &mail.recipients, &mut owed)
@@ -223,30 +247,63 @@ impl PolicySnapshot {
         }
         self.add_content_rules(mail, &graph, &mut owed);
         // Mail without a sender of its own has the keys of its author's domain.
-        let first = rules.first().filter(|_| self.lacks_own_sender(mail));
-        let of_author = first.and_then(|(rule, _)| domain_of(rule)).filter(|own| authors.contains(own));
+        let of_author = first.filter(|_| self.lacks_own_sender(mail)).and_then(domain_of);
+        let of_author = of_author.filter(|own| authors.contains(own));
         let concerned: Vec<_> = rules.iter().filter_map(|(rule, _)| domain_of(rule)).take(MAX_KEY_DOCUMENTS).collect();
         for (owed, names) in owed.iter_mut().zip(graph.names()) {
             owed.names = names;
-            // The stored plan does not say which document asked for this recipient.
+            // Neither the stored plan nor the sender says which document asked for this recipient.
             let is_only_stored = owed.documents.is_empty() && owed.encryption != Encryption::Never;
             if owed.documents.is_empty() {
                 owed.documents.push(domain.clone());
             }
-            let others = concerned.iter().filter(|_| is_only_stored);
+            let has_all_keys = is_only_stored || owed.is_asked;
+            let others = concerned.iter().filter(|_| has_all_keys);
             for other in of_author.iter().chain([&domain]).chain(others) {
                 if !owed.documents.contains(other) {
                     owed.documents.push(other.clone());
                 }
             }
         }
-        Some(ProtectionPlan { domain, signers, is_signature_asked, owed })
+        Some(ProtectionPlan {
+            domain,
+            signers,
+            is_signature_asked,
+            checkable_signature: stored.and_then(|plan| plan.checkable_signature),
+            is_outsiders_mail: self.is_outsiders_mail(mail.submitter, mail.sender, mail.stored),
+            owed,
+        })
     }
 
-    /// Whether `domain` may sign a submitter's message with this `author`. The signature vouches for the
-    /// From address, so that must belong to the domain, and the submitter must be allowed to use it.
-    pub fn may_sign(&self, domain: &DomainName, submitter: &str, author: &ReversePath) -> bool {
-        author.mailbox().and_then(Mailbox::domain) == Some(domain) && self.may_send_as(submitter, author)
+    /// Returns the document whose keys may sign a submitter's message with this `author`, or why none may. The signature
+    /// vouches for the From address, so that must belong to the domain, and the submitter must be allowed to use it.
+    pub fn signing_rule(
+        &self,
+        plan: &ProtectionPlan,
+        submitter: &str,
+        author: Option<&ReversePath>,
+    ) -> Result<&ProtectionRule, Omission> {
+        if plan.is_outsiders_mail {
+            return Err(Omission::Forwarded);
+        }
+        let author = author.ok_or(Omission::NoAuthor)?;
+        if !self.may_send_as(submitter, author) {
+            return Err(Omission::AuthorNotAllowed);
+        }
+        let domain = author.mailbox().and_then(Mailbox::domain).filter(|own| plan.signers.contains(own));
+        domain.and_then(|domain| self.protections().of(domain)).ok_or(Omission::NoSigningKey)
+    }
+
+    /// Returns the document that decides whether a key is looked up for a recipient who is `owed` this, and what happens
+    /// without one. Returns `None` if all its documents have left the policy.
+    pub fn deciding_rule(&self, owed: &Owed) -> Option<&ProtectionRule> {
+        owed.documents.iter().find_map(|name| self.protections().of(name))
+    }
+
+    /// Returns the departures from the usual format in mail to `address`, which is `owed` this.
+    pub fn format_choices(&self, owed: &Owed, address: &CanonicalAddress) -> Vec<FormatChoice> {
+        let rule = self.deciding_rule(owed);
+        FormatChoice::ALL.into_iter().filter(|choice| rule.is_some_and(|rule| rule.chooses(*choice, address))).collect()
     }
 
     /// Whether an author in this domain can make a message need encryption.
@@ -286,7 +343,10 @@ impl PolicySnapshot {
             .filter_map(|domain| self.protections().of(domain));
         let all = own.into_iter().chain(others.map(|rule| (rule, Concern::Author)));
         let mut seen = BTreeSet::new();
-        all.filter(|(rule, _)| seen.insert(&rule.document().name)).collect()
+        let mut all: Vec<_> = all.filter(|(rule, _)| seen.insert(&rule.document().name)).collect();
+        // The first document serves what a sender asks for, and a user's key must not change that for others.
+        all.sort_by_key(|(rule, _)| rule.is_implicit());
+        all
     }
 
     fn add_content_rules(&self, mail: &Mail<'_>, graph: &AddressGraph, owed: &mut [Owed]) {
@@ -382,7 +442,7 @@ impl PolicySnapshot {
     }
 
     /// Whether a recipient who is `owed` this gets no message without a key.
-    pub(crate) fn needs_key(&self, owed: &Owed) -> bool {
+    pub fn needs_key(&self, owed: &Owed) -> bool {
         match owed.encryption {
             Encryption::Required => true,
             Encryption::Preferred => self.demands_encryption(owed),
@@ -412,6 +472,9 @@ fn store_encryption(recipients: &[FinalRecipient], owed: &[Owed], record: &mut v
             Encryption::Preferred => insert(&mut record.encryption_preferred, recipient.number),
             Encryption::Never => {}
         }
+        if owed.is_asked {
+            insert(&mut record.asked_for, recipient.number);
+        }
     }
 }
 
@@ -438,10 +501,7 @@ fn apply(rule: &ProtectionRule, concern: Concern, graph: &AddressGraph, owed: &m
                 owed.is_excepted = true;
                 continue;
             }
-            if setting > owed.encryption {
-                owed.encryption = setting;
-                owed.documents = Vec::from_iter(domain.clone());
-            }
+            owed.tighten(setting, domain.clone());
             strictest = setting;
         }
     }

@@ -10,6 +10,7 @@ mod yaml;
 pub(crate) use lint::hints;
 pub(crate) use private_keys::keep_key;
 pub use reply_address::ReplyAddress;
+pub(crate) use reply_address::is_reply_address;
 pub use smime::{SmimeEntry, smime_entries, smime_keys};
 pub(crate) use yaml::YamlProtection;
 
@@ -146,15 +147,30 @@ pub struct ProtectionRule {
     /// The recipients of each [`FormatChoice`], in its order.
     formats: [AddressPatterns; 4],
     lacks_private_keys: bool,
+    is_implicit: bool,
 }
 
 /// A departure from the format that every mail program reads.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum FormatChoice {
     AesGcm,
     RsaOaep,
     RsaPss,
     HiddenSubject,
+}
+
+impl FormatChoice {
+    pub(crate) const ALL: [Self; 4] = [Self::AesGcm, Self::RsaOaep, Self::RsaPss, Self::HiddenSubject];
+
+    /// Returns the name for people.
+    pub fn title(self) -> &'static str {
+        match self {
+            Self::AesGcm => "AES-GCM",
+            Self::RsaOaep => "RSA-OAEP",
+            Self::RsaPss => "RSA-PSS",
+            Self::HiddenSubject => "a hidden subject",
+        }
+    }
 }
 
 /// Whether mail to a recipient is encrypted, ordered from the weakest setting to the strictest.
@@ -190,8 +206,14 @@ impl ProtectionRule {
                 .map(|patterns| AddressPatterns::restricting(patterns)),
             lacks_private_keys: smime_entries(&document).any(|entry| entry.key.key_pem.is_empty())
                 || document.openpgp.as_ref().is_some_and(|own| own.key.is_empty()),
+            is_implicit: false,
             document,
         }
+    }
+
+    /// Whether the domain has no Protection document, but only UserKey documents.
+    pub(crate) fn is_implicit(&self) -> bool {
+        self.is_implicit
     }
 
     /// Whether the domain or one of its users has a key that signs.
@@ -205,7 +227,7 @@ impl ProtectionRule {
     }
 
     /// Whether mail to this mailbox is written with `choice`.
-    pub fn chooses(&self, choice: FormatChoice, to: &CanonicalAddress) -> bool {
+    pub(crate) fn chooses(&self, choice: FormatChoice, to: &CanonicalAddress) -> bool {
         self.formats[choice as usize].matches(to)
     }
 

@@ -3,7 +3,8 @@
 //! A look-up that reads one kind of document is a method of that kind, such as
 //! `policy.submitters().quota(name)`. The snapshot itself has only those that combine kinds.
 use crate::{
-    ContentRules, Destinations, Directories, DkimKeys, HostLimits, Protections, ServedDomains, Submitters, access,
+    ContentRules, Destinations, Directories, DkimKeys, HostLimits, Protections, ServedDomains, Source, Submitters,
+    access,
     destination::{Destination, Limits},
     document::{Document, FieldError},
     flow::{Action, FlowRule},
@@ -107,19 +108,22 @@ impl PolicySnapshot {
             }
         }
         out.own_mail = own_mail.into();
-        let served = out.domains.iter().filter_map(|(_, d)| d.route.as_ref());
-        let routes = out.destinations.documents.values().filter_map(|d| d.route.as_ref());
+        let of = |kind: &str, name: &str| Source { document: format!("{kind}/{name}"), field: "route".into() };
+        let served =
+            out.domains.iter().filter_map(|(_, d)| d.route.as_ref().map(|route| (of("Domain", &d.name), route)));
+        let destinations = out.destinations.documents.values();
+        let routes = destinations.filter_map(|d| d.route.as_ref().map(|route| (of("Destination", &d.name), route)));
         let rules = out.flow.iter().map(Arc::as_ref).chain(out.own_mail.iter());
-        let of_rules = rules.filter_map(FlowRule::route);
-        let routes: Vec<&v1::Route> = served.chain(routes).chain(of_rules).collect();
+        let of_rules = rules.filter_map(|rule| rule.route().map(|route| (Source::of_rule("Flow", rule.key()), route)));
+        let routes: Vec<(Source, &v1::Route)> = served.chain(routes).chain(of_rules).collect();
         out.routes_to_ses = routes
             .iter()
-            .flat_map(|route| route.entries())
+            .flat_map(|(_, route)| route.entries())
             .map(|entry| entry.host.to_ascii_lowercase())
             .filter(|host| host.contains(".amazonaws.") || host.contains(".api.aws"))
             .any(|host| host.contains("email-smtp"));
-        out.has_tenant_routes = routes.iter().any(|route| leads_to_tenant(route));
-        out.hosts = HostLimits::new(routes.into_iter());
+        out.has_tenant_routes = routes.iter().any(|(_, route)| leads_to_tenant(route));
+        out.hosts = HostLimits::new(&routes);
         out.address_costs = AddressCosts::new(&out);
         Ok(out)
     }

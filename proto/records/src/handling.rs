@@ -20,6 +20,7 @@ impl Omission {
             Self::NoDkimKey => " by the relay: the domain of the From address has no active key",
             Self::UnusableDkimKey => " by the relay: the domain's keys could not be used",
             Self::NoSigningKey => ": there was no key for the From address",
+            Self::OtherFormat => ": the author had no key in the format of the encryption",
             Self::ArrivedProtected => " by the relay: the message arrived signed or encrypted",
             Self::ArrivedEncrypted => " by the relay: the message arrived encrypted",
             Self::NoRecipientKey => ": no key of the recipient was known",

@@ -4,6 +4,8 @@ use crate::v1;
 impl v1::Lease {
     /// Returns a lease with all that delivery needs of an envelope, apart from its recipients.
     pub fn of(envelope: &v1::Envelope) -> Self {
+        let unresolved = envelope.plan.iter().flat_map(|plan| &plan.unresolved);
+        let mailbox = |number: &u32| Some(envelope.recipients.get(*number as usize)?.mailbox.clone());
         Self {
             reverse_path: envelope.reverse_path.clone(),
             body_type: envelope.body_type,
@@ -23,6 +25,7 @@ impl v1::Lease {
             is_letter_mail: envelope.letter.is_some(),
             flow: envelope.flow.clone(),
             plan: envelope.plan.clone(),
+            unresolved_mailboxes: unresolved.filter_map(mailbox).collect(),
             srs: envelope.srs.clone(),
             ..Self::default()
         }

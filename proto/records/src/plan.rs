@@ -26,6 +26,11 @@ impl v1::DeliveryPlan {
         self.had_key.binary_search(&recipient).is_ok()
     }
 
+    /// Whether the encryption that a Flow rule or a reply address has asked for is known to hold for this recipient.
+    pub fn is_asked_for(&self, recipient: u32) -> bool {
+        self.asked_for.binary_search(&recipient).is_ok()
+    }
+
     /// Returns the names of the Content rules that ask for the inner signature for this recipient.
     pub fn inner_signature_rules(&self, recipient: u32) -> impl Iterator<Item = &str> {
         let covering = self.inner_signatures.iter().filter(move |c| c.recipients.binary_search(&recipient).is_ok());
@@ -45,13 +50,15 @@ impl v1::DeliveryPlan {
 
     /// Gives the recipient `heir` all that `recipient` is owed.
     pub fn extend_to(&mut self, recipient: u32, heir: u32) {
-        for recipients in self.owed_lists() {
+        let extend = |recipients: &mut Vec<u32>| {
             if recipients.binary_search(&recipient).is_ok()
                 && let Err(position) = recipients.binary_search(&heir)
             {
                 recipients.insert(position, heir);
             }
-        }
+        };
+        self.owed_lists().for_each(extend);
+        extend(&mut self.asked_for);
     }
 
     /// Drops the paths if they are too large to store. What the recipients are owed stays.

@@ -17,6 +17,9 @@ mod provider;
 mod turns;
 mod waits;
 
+#[cfg(test)]
+pub(super) use turns::first_hop_limits;
+
 use super::{
     DeliveryMetrics, DeliveryOptions,
     limits::{slots::SlotTable, warm_up::WarmUps},

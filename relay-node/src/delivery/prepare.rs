@@ -6,7 +6,7 @@
 //! | inspect | once | shows decrypted content to hooks and rules, which may edit or quarantine it |
 //! | learn | once | takes the author's certificate from signed mail for a domain that learns |
 //! | protect | once | signs and encrypts other content, as the plan and the present policy ask |
-//! | verify | once | compares the result with the plan, and makes a [`Prepared`] |
+//! | verify | once | checks that the result is ciphertext where it has to be, and makes a [`Prepared`] |
 //! | re-encode | for each hop | converts the content to 7 bits if necessary |
 //! | trace | for each hop | writes our trace field over the content in that form |
 //! | sign | for each hop | adds the DKIM signatures, or the ARC seal that a route asks for |
@@ -27,7 +27,7 @@ use super::{
 };
 use crate::{
     accept::with_author,
-    protection::OutboundMessage,
+    protection::{OutboundMessage, Protector},
     queue::lease::{ControlPlane, Deferral, HopFailure, Lease, LeaseClock, RecipientOutcome},
 };
 use decrypt::Opened;
@@ -87,17 +87,22 @@ impl Unprepared {
 }
 
 impl<'a> Prepared<'a> {
-    /// Checks that content which is or is not encrypted may go to the recipients of `queued`. The
-    /// earlier stages ensure that, so only a defect fails here.
-    fn verify(queued: &'a Lease, is_encrypted: bool) -> Result<Self, Unprepared> {
-        let mut numbers = queued.envelope.recipients.iter().map(|r| r.number);
-        if let Some(plan) = queued.plan.as_ref().filter(|_| !is_encrypted)
-            && numbers.any(|number| plan.requires_encryption(number))
-        {
-            tracing::error!(message_id = %queued.key.id, "content lacks the encryption of its plan, and is not sent");
-            return Err(rewrite::unavailable().into());
+    /// Checks that `content` may go to the recipients of `queued`, with this `handling` on record for them, in their
+    /// order. Content that has not been read is `None`.
+    fn verify(
+        protector: &Protector,
+        policy: &PolicySnapshot,
+        queued: &'a Lease,
+        content: Option<&[u8]>,
+        handling: Vec<v1::Handling>,
+    ) -> Result<Self, Unprepared> {
+        if queued.plan.is_some() || policy.protections().any() {
+            protector
+                .check_leaving(policy, queued.key.id, &queued.mail(), content, &handling)
+                .map_err(rewrite::failure)?;
         }
-        Ok(Self { queued, rewritten: None, signatures: None, handling: BTreeMap::new() })
+        let handling = queued.envelope.recipients.iter().map(|r| r.number).zip(handling).collect();
+        Ok(Self { queued, rewritten: None, signatures: None, handling })
     }
 
     /// Adopts the DKIM-Signature `fields` of the queue's copy, if that copy is what is sent.
@@ -139,23 +144,23 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         clock: &LeaseClock,
         policy: &Arc<PolicySnapshot>,
     ) -> Result<Prepared<'a>, Unprepared> {
-        let outbound = OutboundMessage::new(policy, &lease.mail());
+        let mut outbound = OutboundMessage::new(policy, &lease.mail());
         let size = usize::try_from(lease.content.size).unwrap_or(usize::MAX);
         if outbound.is_some() && size > MAX_MESSAGE_BYTES {
             return Err(rewrite::too_long().into());
         }
         if let Some(author) = lease.envelope.new_sender.as_ref().filter(|_| lease.envelope.own) {
-            return Box::pin(self.with_author(lease, clock, author)).await;
+            return Box::pin(self.with_author(lease, clock, policy, author)).await;
         }
         let decrypts = decrypt::applies(lease, policy);
         let learning = learning_rule(lease, policy).filter(|_| size <= MAX_MESSAGE_BYTES);
         if outbound.is_none() && !decrypts && learning.is_none() {
-            return Prepared::verify(lease, false);
+            return Prepared::verify(&self.protector, policy, lease, None, Vec::new());
         }
         let reservation = self.protector.reserve(size).ok_or(Ending::NoMemory)?;
         let is_needed = outbound.is_some() || !lease.inner_signature_rules().is_empty();
         let Some(message) = self.whole(lease, clock, is_needed).await? else {
-            return Prepared::verify(lease, false);
+            return Prepared::verify(&self.protector, policy, lease, None, Vec::new());
         };
         self.wait_for_trace_key(lease).await;
 
@@ -168,30 +173,23 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             let (Opened::Unchanged(message, _) | Opened::Decrypted(message, _)) = &opened;
             Box::pin(self.protector.learn(policy, rule, message)).await;
         }
-        let as_it_is = |bytes, meets_plan| Protected { bytes, meets_plan, handling: Vec::new() };
-        let is_served = policy.domains().serves(&lease.envelope.destination);
-        let (protected, decryption) = match (opened, outbound) {
-            (Opened::Unchanged(_, record), None) => (as_it_is(None, false), record),
-            (Opened::Unchanged(message, record), Some(outbound)) => {
-                (self.protect(lease, policy, outbound, message).await?, record)
-            }
-            // An archive outside is still owed its encryption, now for its own key.
-            (Opened::Decrypted(plain, record), Some(outbound)) if !is_served => {
-                let mut protected = self.protect(lease, policy, outbound, plain.clone()).await?;
-                protected.bytes.get_or_insert(plain);
-                (protected, Some(record))
-            }
-            // The plan is for the way to a served domain, which ends here.
-            (Opened::Decrypted(plain, record), _) => (as_it_is(Some(plain), is_served), Some(record)),
+        let (message, decryption, is_decrypted) = match opened {
+            Opened::Unchanged(message, record) => (message, record, false),
+            Opened::Decrypted(plain, record) => (plain, Some(record), true),
         };
-        let mut prepared = Prepared::verify(lease, protected.meets_plan)?;
-        let mut records = protected.handling.into_iter();
-        for recipient in &lease.envelope.recipients {
-            let handling =
-                v1::Handling { decryption: decryption.clone().map(Box::new), ..records.next().unwrap_or_default() };
-            prepared.handling.insert(recipient.number, handling);
+        // An archive outside is still owed its encryption, now for its own key. The way to a served domain ends here.
+        if is_decrypted && policy.domains().serves(&lease.envelope.destination) {
+            outbound = outbound.filter(|outbound| outbound.plan.is_signature_asked);
+            outbound.iter_mut().flat_map(|outbound| &mut outbound.recipients).for_each(|r| r.is_own_mailbox = true);
         }
-        if let Some(bytes) = protected.bytes {
+        let Protected { bytes, is_rewritten, mut handling } = match outbound {
+            Some(outbound) => self.protect(lease, policy, outbound, message).await?,
+            None => Protected { bytes: message, is_rewritten: false, handling: Vec::new() },
+        };
+        handling.resize(lease.envelope.recipients.len(), v1::Handling::default());
+        handling.iter_mut().for_each(|record| record.decryption = decryption.clone().map(Box::new));
+        let mut prepared = Prepared::verify(&self.protector, policy, lease, Some(&bytes), handling)?;
+        if is_rewritten || is_decrypted {
             let made = blocking::in_place(|| self.rewritten(lease, bytes, reservation))?;
             prepared.rewritten = Some(Box::new(made));
         }
@@ -203,12 +201,14 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         &self,
         lease: &'a Lease,
         clock: &LeaseClock,
+        policy: &PolicySnapshot,
         author: &str,
     ) -> Result<Prepared<'a>, Unprepared> {
         let size = usize::try_from(lease.content.size).unwrap_or(usize::MAX);
         let reservation = self.protector.reserve(size).ok_or(Ending::NoMemory)?;
         let message = self.whole(lease, clock, true).await?.ok_or_else(rewrite::unavailable)?;
         let made = blocking::if_large(size, || self.rewritten(lease, with_author(message, author), reservation))?;
-        Ok(Prepared { rewritten: Some(Box::new(made)), ..Prepared::verify(lease, false)? })
+        let verified = Prepared::verify(&self.protector, policy, lease, None, Vec::new())?;
+        Ok(Prepared { rewritten: Some(Box::new(made)), ..verified })
     }
 }

@@ -14,7 +14,7 @@ use crate::{
     },
     memory::body_cache::BodyCache,
     metrics::IngressMetrics,
-    protection::{KeyFinder, Protector},
+    protection::{KeyFinder, ProtectionMetrics, Protector},
     queue::{callout::CalloutClient, outbox::Outbox, signing::SigningQueue},
     reports::{self, DmarcCounter, Inbox, Sessions},
     resolve::{
@@ -34,6 +34,7 @@ pub(super) struct Metrics {
     pub(super) ingress: IngressMetrics,
     delivery: DeliveryMetrics,
     directories: DirectoryMetrics,
+    protection: ProtectionMetrics,
 }
 
 impl Metrics {
@@ -42,6 +43,7 @@ impl Metrics {
             ingress: IngressMetrics::register(registry),
             delivery: DeliveryMetrics::register(registry),
             directories: DirectoryMetrics::register(registry),
+            protection: ProtectionMetrics::register(registry),
         };
         sealane_runtime::panics::register(registry);
         metrics
@@ -72,6 +74,7 @@ impl Services {
             KeyFinder::new(resolver(), internet.web.clone(), members(), tasks.end()),
             kept.clone(),
             cluster.trace_key.clone(),
+            metrics.protection.clone(),
         ));
         let (certifier, pickups) = letters(config, cluster, resolver(), protector.clone(), tasks)?;
 

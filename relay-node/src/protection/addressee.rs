@@ -1,8 +1,6 @@
 //! One recipient of a message that a Protection document applies to.
-use sealane_content::Format;
-use sealane_policy::{CanonicalAddress, Encryption, FinalRecipient, FormatChoice, Owed, PolicySnapshot};
+use sealane_policy::{CanonicalAddress, FinalRecipient, Owed, PolicySnapshot};
 use sealane_types::Mailbox;
-use sealane_wire::v1::Omission;
 
 /// A mailbox that gets a message, and what it is owed.
 #[derive(Debug, Clone)]
@@ -14,9 +12,8 @@ pub(crate) struct Addressee {
     pub(super) named: String,
     pub(super) address: CanonicalAddress,
     pub(super) owed: Owed,
-    pub(super) format: Format,
-    /// Why it gets a content in clear, whatever the others in its domain are owed.
-    pub(crate) stays_in_clear: Option<Omission>,
+    /// Whether the relay decrypts for this mailbox what would be encrypted for it.
+    pub(crate) is_own_mailbox: bool,
     pub(super) learnt: Learnt,
 }
 
@@ -25,7 +22,7 @@ pub(crate) struct Addressee {
 pub(super) enum Learnt {
     #[default]
     Nothing,
-    /// The certificate has expired, is revoked, or has lost its path to a root.
+    /// The certificate has expired, is revoked or blocked, or has lost its path to a root.
     Invalid,
     Usable(Vec<u8>),
     /// It is not known whether the certificate is revoked, for this reason.
@@ -36,23 +33,13 @@ pub(super) enum Learnt {
 
 impl Addressee {
     pub(super) fn new(policy: &PolicySnapshot, recipient: &FinalRecipient, owed: Owed) -> Self {
-        let address = policy.domains().canonical(&recipient.mailbox);
-        let rule = owed.documents.first().and_then(|name| policy.protections().of(name));
-        let chooses = |choice| rule.is_some_and(|rule| rule.chooses(choice, &address));
-        let is_excepted = owed.is_excepted && owed.encryption == Encryption::Never;
         Self {
-            format: Format {
-                aes_gcm: chooses(FormatChoice::AesGcm),
-                rsa_oaep: chooses(FormatChoice::RsaOaep),
-                rsa_pss: chooses(FormatChoice::RsaPss),
-                hides_subject: chooses(FormatChoice::HiddenSubject),
-            },
-            stays_in_clear: is_excepted.then_some(Omission::Excepted),
+            is_own_mailbox: false,
             learnt: Learnt::Nothing,
             number: recipient.number,
             mailbox: recipient.mailbox.clone(),
             named: recipient.named().as_given().to_lowercase(),
-            address,
+            address: policy.domains().canonical(&recipient.mailbox),
             owed,
         }
     }
@@ -60,17 +47,6 @@ impl Addressee {
     /// Whether its key is a learnt one, if any. Delivery may find that to be revoked, which no operator can mend.
     pub(crate) fn relies_on_learning(&self) -> bool {
         !matches!(self.learnt, Learnt::Nothing | Learnt::Invalid)
-    }
-
-    /// Returns why its mail has to wait for a learnt certificate, if it has to.
-    pub(crate) fn waits_for_key(&self) -> Option<String> {
-        match &self.learnt {
-            Learnt::Unchecked(_, why) => {
-                Some(format!("the learnt certificate of {} cannot be checked: {why}", self.named))
-            }
-            Learnt::Unreachable => Some("the control plane has not said which certificates were learnt".to_owned()),
-            Learnt::Nothing | Learnt::Invalid | Learnt::Usable(_) => None,
-        }
     }
 
     /// Returns the names under which the policy may have a key for the mailbox, the best first.

@@ -137,6 +137,11 @@ impl DiscoveredKeys {
         outcome
     }
 
+    /// Whether a key is published for any of `addresses`, valid or not.
+    pub(super) fn lists(&self, addresses: &[Mailbox]) -> bool {
+        addresses.iter().filter_map(|address| self.of(address)).flatten().any(|found| !found.is_empty())
+    }
+
     /// Publishes `key` for `owner`, as a Web Key Directory would. This has an effect only if
     /// `owner` was looked up.
     #[cfg(test)]

@@ -8,10 +8,13 @@ use sealane_content::{
     ContentFormat, Format, Identities, Identity, Keyring, NotDecrypted, OpenpgpKey, ProtectError, RecipientKey,
     Recipients, SignerRule, SigningKey, Trust, certificate_fingerprint, try_decrypt,
 };
-use sealane_policy::{Entitlement, MailboxKeys, ProtectionRule};
+use sealane_policy::{
+    Entitlement, MailboxKeys, ProtectionRule,
+    decision::{Formats, KeyState},
+};
 use sealane_seven_bit::{Converter, Survey};
 use sealane_types::DomainName;
-use sealane_wire::v1;
+use sealane_wire::v1::{self, Omission};
 use std::{
     borrow::Cow,
     collections::BTreeMap,
@@ -26,8 +29,6 @@ pub(super) struct Keys {
     certificates: Recipients,
     keyring: Keyring,
     looks_up: bool,
-    has_pickup: bool,
-    separately: bool,
     /// The roots of the certificates that are learnt, with the CRLs of the policy.
     learning: Option<(Trust, v1::Learning)>,
 }
@@ -40,7 +41,7 @@ pub(super) struct ChosenKeys {
 }
 
 impl ChosenKeys {
-    pub(super) fn is_empty(&self) -> bool {
+    fn is_empty(&self) -> bool {
         self.certificate.is_none() && self.openpgp.is_none()
     }
 
@@ -114,17 +115,30 @@ impl MessageKeys {
         Ok(ChosenKeys { certificate, openpgp })
     }
 
+    /// Returns what [`Self::choose`] finds, in the form that the decision takes.
+    pub(super) fn state(&self, recipient: &Addressee, discovered: &DiscoveredKeys, now: u64) -> KeyState {
+        match (self.choose(recipient, discovered, now), &recipient.learnt) {
+            (Err(_), Learnt::Unreachable) => KeyState::Unreachable,
+            (Err(why), _) => KeyState::Unanswered(why),
+            (Ok(_), Learnt::Unchecked(_, why)) => KeyState::Unchecked(why.clone()),
+            (Ok(chosen), _) if !chosen.is_empty() => {
+                KeyState::Found(Formats { smime: chosen.certificate.is_some(), openpgp: chosen.openpgp.is_some() })
+            }
+            _ if self.has_expired_certificate(recipient, now) => KeyState::Missing(Omission::ExpiredCertificate),
+            (_, Learnt::Invalid) => KeyState::Missing(Omission::InvalidKey),
+            _ if self.lists(recipient) || discovered.lists(&recipient.lookup_addresses()) => {
+                KeyState::Missing(Omission::InvalidKey)
+            }
+            _ => KeyState::Missing(Omission::NoRecipientKey),
+        }
+    }
+
     /// Returns the first document of `recipient` that learns certificates, with its roots and settings.
     pub(super) fn learning(&self, recipient: &Addressee) -> Option<(&DomainName, &Trust, &v1::Learning)> {
         recipient.owed.documents.iter().find_map(|domain| {
             let (domain, keys) = self.0.get_key_value(domain)?;
             keys.learning().map(|(trust, settings)| (domain, trust, settings))
         })
-    }
-
-    /// Whether `recipient` gets preferred encryption even if others in its domain cannot.
-    pub(super) fn is_separate(&self, recipient: &Addressee) -> bool {
-        self.of(recipient).next().is_some_and(|keys| keys.separately)
     }
 
     /// Returns the certificate of `recipient` that is valid at `now`.
@@ -149,7 +163,7 @@ impl MessageKeys {
     }
 
     /// Whether a certificate of `recipient` has expired by `now`.
-    pub(super) fn has_expired_certificate(&self, recipient: &Addressee, now: u64) -> bool {
+    fn has_expired_certificate(&self, recipient: &Addressee, now: u64) -> bool {
         let expired = |keys: &Keys, name: &str| keys.certificates.has_expired(name, now).then_some(());
         self.find(recipient, expired).is_some()
     }
@@ -157,11 +171,6 @@ impl MessageKeys {
     /// Whether a key of `recipient` may be looked up.
     pub(super) fn looks_up(&self, recipient: &Addressee) -> bool {
         self.of(recipient).next().is_some_and(|keys| keys.looks_up)
-    }
-
-    /// Whether `recipient` may pick the message up if it has no key.
-    pub(super) fn has_pickup(&self, recipient: &Addressee) -> bool {
-        self.of(recipient).next().is_some_and(|keys| keys.has_pickup)
     }
 }
 
@@ -189,7 +198,6 @@ impl Keys {
         };
         Ok(Self {
             learning,
-            separately: rule.separately,
             smime,
             openpgp: openpgp.map(|openpgp| OpenpgpKey::read(openpgp.key.as_bytes())).transpose()?,
             certificates,
@@ -199,7 +207,6 @@ impl Keys {
                 Keyring::read(rule.recipient_keys.as_bytes())?
             },
             looks_up: compiled.looks_up(),
-            has_pickup: rule.pickup,
         })
     }
 
@@ -263,14 +270,8 @@ impl Signers<'_> {
         }))
     }
 
-    /// Returns the kind of signature for mail that is `encrypted` in this way, or not at all.
-    pub(super) fn signs(&self, encrypted: Option<ContentFormat>) -> Option<ContentFormat> {
-        match (self.smime, self.openpgp) {
-            (None, None) => None,
-            (Some(_), None) => Some(ContentFormat::Smime),
-            (None, Some(_)) => Some(ContentFormat::Openpgp),
-            (Some(_), Some(_)) => encrypted.or(Some(ContentFormat::Smime)),
-        }
+    pub(super) fn formats(&self) -> Formats {
+        Formats { smime: self.smime.is_some(), openpgp: self.openpgp.is_some() }
     }
 
     pub(super) fn sign(

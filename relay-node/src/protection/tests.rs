@@ -52,7 +52,7 @@ fn leaves(
     let outbound = OutboundMessage::new(policy, &Mail::new("shop", &from, vec![to])).unwrap();
     let protector = fakes::protector(None);
     let plan = protector.plan(policy, &outbound, &MessageFacts::of(message), known, now)?;
-    protector.make(policy, &outbound.domain, &plan, message.to_vec(), now)?;
+    protector.make(policy, &plan, message.to_vec(), now)?;
     Ok((plan.sign, plan.encryption.as_ref().map(RecipientKeys::kind)))
 }
 

@@ -46,6 +46,8 @@ pub struct Lease {
     pub content: ContentFacts,
     /// What acceptance has decided about the message. `None` if there was nothing to store.
     pub(crate) plan: Option<Arc<v1::DeliveryPlan>>,
+    /// The unresolved recipients of the plan, also those of other leases. An older control plane names none.
+    pub(crate) unresolved: Vec<FinalRecipient>,
     /// How the message arrived. `None` for our own mail, and if the control plane is of an older version.
     pub(crate) arrival: Option<Arc<v1::EntryRecord>>,
     /// The recipients of the message that get an SRS address as their sender.
@@ -162,6 +164,10 @@ impl TryFrom<v1::Lease> for Lease {
         let sender = reverse_path.mailbox();
         let mut addresses = recipients.iter().map(|r| &r.mailbox).chain(sender);
         let smtputf8 = l.smtputf8 || addresses.any(Mailbox::is_international);
+        let unresolved = l.plan.iter().flat_map(|plan| &plan.unresolved).zip(&l.unresolved_mailboxes);
+        let unresolved = unresolved
+            .filter_map(|(number, mailbox)| Some(FinalRecipient::new(*number, Mailbox::parse(mailbox).ok()?, "")))
+            .collect();
         let flow = l.flow.as_ref().filter(|flow| l.own && !flow.author.is_empty());
         let new_sender = flow.map(|flow| flow.author.clone());
         let parameters = Parameters {
@@ -204,6 +210,7 @@ impl TryFrom<v1::Lease> for Lease {
                 made: None,
             },
             plan: l.plan.map(Arc::from),
+            unresolved,
             arrival: l.arrival.map(Arc::from),
             srs: l.srs,
             certified,

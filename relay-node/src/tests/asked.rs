@@ -2,11 +2,11 @@
 use super::{judges::Judges, *};
 use v1::Omission;
 
-const ANN: &str = "ann@law.example";
-const BOB: &str = "bob@law.example";
-const PIA: &str = "pia@partner.example";
-const MAX: &str = "max@partner.example";
-const SITE: &str = "\
+pub(super) const ANN: &str = "ann@law.example";
+pub(super) const BOB: &str = "bob@law.example";
+pub(super) const PIA: &str = "pia@partner.example";
+pub(super) const MAX: &str = "max@partner.example";
+pub(super) const SITE: &str = "\
 kind: Domain
 name: law.example
 aliases: { desk: [max@partner.example] }
@@ -24,19 +24,19 @@ rules:
   - { name: sign, if: \"subject.contains('[sign]')\", sign: required }
 ";
 
-fn site(protection: &str) -> String {
+pub(super) fn site(protection: &str) -> String {
     format!("{SITE}---\nkind: Protection\nname: law.example\n{protection}\n")
 }
 
 /// Submits a message from Ann whose header shows all `recipients`, and has these further `fields`.
-async fn submit(relay: &Relay, recipients: &[&str], fields: &str) -> Replies {
+pub(super) async fn submit(relay: &Relay, recipients: &[&str], fields: &str) -> Replies {
     let content = format!("From: {ANN}\r\nTo: {}\r\n{fields}\r\n\r\nsecret\r\n", recipients.join(", "));
     let recipients: Vec<_> = recipients.iter().map(|to| ((*to).to_owned(), "")).collect();
     Box::pin(relay.send(accept::tests::submitter(), ANN, &recipients, &content)).await
 }
 
 /// Returns what each of the `recipients` gets, or the code of the refusal.
-async fn send(
+pub(super) async fn send(
     relay: &Relay,
     recipients: &[&str],
     fields: &str,
@@ -56,7 +56,7 @@ async fn send(
 }
 
 /// Returns the local parts of those who get the message in clear, or the code of the refusal.
-async fn in_clear(relay: &Relay, recipients: &[&str], fields: &str) -> Result<String, u16> {
+pub(super) async fn in_clear(relay: &Relay, recipients: &[&str], fields: &str) -> Result<String, u16> {
     let all = send(relay, recipients, fields).await?;
     let clear = all.iter().filter(|(_, (content, _))| content.contains("secret"));
     Ok(clear.map(|(to, _)| &to[..3]).collect::<Vec<_>>().join(" "))

@@ -67,7 +67,7 @@ pub(crate) fn protector(trace_key: Option<Arc<SigningKey>>) -> Protector {
     let kept = BodyCache::new(4 * MAX_MESSAGE_BYTES as u64);
     let finder = KeyFinder::finding_nothing();
     let trace_key = watch::channel(trace_key).1;
-    Protector::new("relay.example".into(), finder, kept, trace_key)
+    Protector::new("relay.example".into(), finder, kept, trace_key, Default::default())
 }
 
 /// Returns the services of an acceptor in the cluster of `members`. Their tasks run until `stop`.

@@ -15,7 +15,7 @@ use sealane_dkim::{Algorithm, Key};
 use sealane_policy::{Addressed, Explanation, Given, Question, explain_message};
 use sealane_policy_check::PolicyKeys;
 use sealane_wire::v1::document::Kind;
-use std::ops::Range;
+use std::{fmt::Debug, ops::Range};
 
 const SEEDS: Range<u64> = 0..2000;
 /// Rare cases. In the first, the document that preferred encryption for a null sender is removed. In the
@@ -172,7 +172,7 @@ impl Site {
     async fn deliver(&self, queued: &Queued) -> (Fates, usize) {
         let (leaving, others) = self.relay.deliver(queued).await;
         let mut fates = Vec::new();
-        for Leaving { part, content, way, handling } in leaving {
+        for Leaving { part, content, way, handling, .. } in leaving {
             for (recipient, handling) in part.envelope.recipients.iter().zip(&handling) {
                 let address = address(recipient.mailbox.as_given());
                 let is_encrypted = !content.contains(TEXT);
@@ -353,9 +353,9 @@ impl Case {
 }
 
 /// Prints the case if a test panics while this lives.
-struct Report<'a>(u64, &'a Case);
+struct Report<'a, C: Debug>(u64, &'a C);
 
-impl Drop for Report<'_> {
+impl<C: Debug> Drop for Report<'_, C> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             let Self(seed, case) = *self;

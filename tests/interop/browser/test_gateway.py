@@ -5,6 +5,7 @@ import email.policy
 import http.client
 import itertools
 import json
+import re
 import ssl
 import urllib.parse
 
@@ -48,7 +49,8 @@ class Clinic:
         self.cluster, self.hop, self.ca = cluster, cluster.next_hop, ca
         self._numbers = itertools.count()
         self.gpg(f"--quick-generate-key {GUS} future-default default 0")
-        cluster.apply(POLICY.format(root=json.dumps(ca.root), openpgp=json.dumps(self.gpg("--export --armor"))))
+        self.policy = POLICY.format(root=json.dumps(ca.root), openpgp=json.dumps(self.gpg("--export --armor")))
+        cluster.apply(self.policy)
         self.add_user("ann")
 
     def gpg(self, arguments):
@@ -192,6 +194,35 @@ def test_a_learnt_certificate_is_blocked_and_forgotten_and_never_that_of_a_colle
     assert clinic.states(joe) == ["blocked"] and not ca.decrypt(clinic.write(joe), "joe")
     clinic.cluster.sealane("message", "forget", "--address", joe)
     assert clinic.states(joe) == []
+
+
+def test_predictions_and_records_know_the_learnt_certificates(clinic, tmp_path):
+    ca, cluster, sue = clinic.ca, clinic.cluster, "sue@lab.example"
+    user = cluster.variables()["SUBMITTER"]
+
+    def predicted():
+        explanation = cluster.json("policy", "explain", "--user", user, "--from", ANN, "--to", sue)
+        return explanation["deliveries"][0]["leaves"]
+
+    ca.issue("sue", sue)
+    assert predicted() == "in-clear"
+    clinic.receive(sue, ca.sign(ENTITY, "sue"))
+    assert predicted() == "encrypted" and ca.decrypt(clinic.write(sue), "sue")
+
+    (file := tmp_path / "policy.yaml").write_text(re.sub(r"  learn: .*\n", "", clinic.policy))
+    groups = cluster.json("policy", "apply", "--dry-run", "-f", file)["replay"]["groups"]
+    assert ("encrypted", "in clear") in [(group["before"], group["after"]) for group in groups]
+    cluster.apply(file.read_text())
+    assert (clinic.states(sue), predicted()) == (["not trusted"], "in-clear")
+    cluster.apply(clinic.policy)
+
+    ca.revoke("sue")
+    wait.until("the new CRL to count", lambda: not ca.decrypt(clinic.write(sue), "sue"))
+    assert clinic.states(sue) == ["revoked"]
+    clinic.write(sue)
+    latest = cluster.messages("--to", sue)[0]["id"]
+    shown = wait.until("the record", lambda: re.findall("not encrypted.*", cluster.sealane("message", "show", latest).stdout))
+    assert "revoked" in shown[0]
 
 
 def test_mail_waits_while_the_crl_is_huge_and_says_why(clinic, tmp_path):

@@ -1,4 +1,8 @@
-use crate::{Failure, KeyLookup, PolicySnapshot, RecipientKeys, parse_with_passwords, to_yaml};
+use crate::{
+    Failure, KeyLookup, PolicySnapshot, RecipientKeys,
+    decision::{Content, Formats},
+    parse_with_passwords, to_yaml,
+};
 use sealane_records::v1;
 
 const SITE: &str = "\
@@ -33,8 +37,16 @@ impl KeyLookup for NoKeys {
         crate::MailboxKeys::default()
     }
 
-    fn signs(&self, _: &v1::ProtectionDocument, _: &[String]) -> Result<bool, String> {
-        Ok(false)
+    fn has_learnt(&self, _: &v1::ProtectionDocument, _: &str) -> Option<bool> {
+        None
+    }
+
+    fn signing(&self, _: &v1::ProtectionDocument, _: &[String]) -> (Formats, Option<String>) {
+        (Formats::NONE, None)
+    }
+
+    fn content(&self, _: &str) -> Content {
+        Content::default()
     }
 }
 

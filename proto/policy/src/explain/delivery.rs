@@ -1,6 +1,6 @@
 //! Describes how one recipient of a planned envelope is delivered.
-use super::{NextHop, OwedProtection, Source, source};
-use crate::{FinalRecipient, PolicySnapshot, RouteGone, yaml};
+use super::{KeySources, Leaving, NextHop, OwedProtection, Source, source};
+use crate::{FinalRecipient, FormatChoice, PolicySnapshot, RouteGone, yaml};
 use sealane_records::v1;
 use sealane_types::DomainName;
 use serde::Serialize;
@@ -23,9 +23,15 @@ pub struct Delivery {
     /// The setting that keeps the message for pick-up if the mailbox has no key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pickup: Option<Source>,
-    /// Whether a relay would have to look up the mailbox's key.
+    /// What the keys make of that protection. It is absent if the message has no plan.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub leaves: Option<Leaving>,
+    /// The departures from the usual format of signed and encrypted mail.
     #[serde(skip)]
-    pub(crate) is_key_unknown: bool,
+    pub format_choices: Vec<FormatChoice>,
+    /// Where a relay would have to look for the mailbox's key, if it is not known.
+    #[serde(skip)]
+    pub unknown_key: Option<KeySources>,
     /// The setting that sends a UTF-8 header to hosts without SMTPUTF8, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub utf8_header: Option<Source>,
@@ -80,7 +86,8 @@ impl PolicySnapshot {
         let srs = envelope.srs.iter().find(|forward| forward.recipients.contains(number));
         let from = |document: Option<String>, field| source(document.unwrap_or_default(), field);
         let retry = &way.retry;
-        let limits = &way.limits;
+        let (limits, host_document) = self.first_hop_limits(domain, &way);
+        let of_domain = from(self.destinations().key_with(domain, |d| d.limits.is_some()), "limits");
         let first = NextHop::of(&way);
         Ok(Delivery {
             mailbox: mailbox.to_string(),
@@ -89,7 +96,9 @@ impl PolicySnapshot {
             srs_domain: srs.map(|forward| forward.domain.clone()),
             protection: None,
             pickup: None,
-            is_key_unknown: false,
+            leaves: None,
+            format_choices: Vec::new(),
+            unknown_key: None,
             utf8_header: self
                 .destinations()
                 .key_with(domain, |d| d.sends_utf8_header.is_some())
@@ -115,7 +124,7 @@ impl PolicySnapshot {
             messages_per_connection: limits.messages_per_connection,
             messages_per_minute: limits.messages_per_minute,
             connections_per_minute: limits.connections_per_minute,
-            limits: from(self.destinations().key_with(domain, |d| d.limits.is_some()), "limits"),
+            limits: host_document.cloned().unwrap_or(of_domain),
         })
     }
 }

@@ -1,6 +1,9 @@
 //! What an explanation may know beyond the envelope, and what it lists as not asked.
 use super::Source;
-use crate::{DirectoryAnswer, Findings, Lookup, PresentedCertificate, ReceivedMessage};
+use crate::{
+    DirectoryAnswer, Findings, Lookup, PresentedCertificate, ReceivedMessage,
+    decision::{Content, Formats},
+};
 use sealane_records::v1::ProtectionDocument;
 use serde::{Serialize, Serializer};
 use std::{borrow::Borrow, collections::BTreeMap, fmt, ops::Deref};
@@ -37,7 +40,7 @@ pub struct Given<'a> {
     pub keys: Option<&'a dyn KeyLookup>,
 }
 
-/// The certificates and keys in Protection documents, which this crate cannot read.
+/// The certificates, keys and content that this crate cannot read.
 pub trait KeyLookup: fmt::Debug {
     /// Returns what `document` has for a recipient with these `names`.
     fn recipient(&self, document: &ProtectionDocument, names: &[String]) -> RecipientKeys;
@@ -45,9 +48,16 @@ pub trait KeyLookup: fmt::Debug {
     /// Returns the keys of `document` that decrypt for a mailbox with these `names`.
     fn decrypting(&self, document: &ProtectionDocument, names: &[String]) -> crate::MailboxKeys;
 
-    /// Returns whether `document` signs for an author with these `names`, the most specific first. The error says why
-    /// the key that would sign cannot.
-    fn signs(&self, document: &ProtectionDocument, names: &[String]) -> Result<bool, String>;
+    /// Returns whether a certificate that `document` would use has been learnt for this canonical address, or `None` if
+    /// that is not known.
+    fn has_learnt(&self, document: &ProtectionDocument, address: &str) -> Option<bool>;
+
+    /// Returns the formats in which `document` has a key for an author with these `names`, the most specific first, and
+    /// why the S/MIME certificate cannot sign now, if it cannot.
+    fn signing(&self, document: &ProtectionDocument, names: &[String]) -> (Formats, Option<String>);
+
+    /// Describes a message of which only this header is known.
+    fn content(&self, header: &str) -> Content;
 }
 
 /// The keys of one recipient in a Protection document.

@@ -1,9 +1,12 @@
 //! Describes the content protection that the planner gives each delivery of a submission, and whether there are keys
 //! for it.
-use super::{Explanation, Fact, Given, RecipientKeys, Refusal, source};
-use crate::{Draft, Encryption, FinalRecipient, Mail, Owed, PolicySnapshot, ProtectionPlan, ProtectionRule};
-use sealane_records::v1::{self, content_document::Protection as Format};
-use sealane_types::{DomainName, Mailbox, Reply, ReversePath};
+use super::{Explanation, Fact, Given, Refusal, recipient_keys::KnownKeys, source};
+use crate::{
+    CanonicalAddress, Draft, Encryption, Mail, PolicySnapshot, ProtectionPlan,
+    decision::{Author, Formats, KeyFormat, KeyState, Message, ProtectionFailure, Reader, Treatment},
+};
+use sealane_records::v1;
+use sealane_types::{DomainName, Mailbox, ReversePath};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -18,6 +21,31 @@ pub struct OwedProtection {
     pub signature: bool,
 }
 
+/// The form in which a message leaves for one mailbox.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Leaving {
+    Encrypted,
+    PickedUp,
+    InClear,
+    /// It cannot be protected as it has to be. That refuses no message if the mailbox gets a copy.
+    Never,
+    /// It depends on a key that a relay would look up.
+    Unknown,
+}
+
+impl Leaving {
+    pub fn words(self) -> &'static str {
+        match self {
+            Self::Encrypted => "encrypted",
+            Self::PickedUp => "as a link for pick-up",
+            Self::InClear => "in clear",
+            Self::Never => "not at all",
+            Self::Unknown => "encrypted if a key is found",
+        }
+    }
+}
+
 /// What the relay does to a message for all of its recipients, which counts towards Content rules.
 #[derive(Debug, Default)]
 pub(super) struct Applied {
@@ -27,23 +55,19 @@ pub(super) struct Applied {
     pub(super) is_encrypted: Option<bool>,
 }
 
-/// Whether there is a key to encrypt to.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Key {
-    Usable,
-    /// There is one, but a Content rule does not take its format.
-    OtherFormat,
-    Missing,
-    Unknown,
-}
+/// What the decision gives one recipient. It has no treatment if it picks the message up.
+type Outcome = Result<Option<Treatment>, Failure>;
 
-/// A recipient that the client has named, or that is behind that name.
-struct Addressee<'a> {
-    recipient: &'a FinalRecipient,
-    owed: &'a Owed,
-    /// The document that decides what happens without a key.
-    rule: &'a ProtectionRule,
-    key: Key,
+/// A failure, with the index of the recipient who is owed the most of those whom it stops.
+type Failure = (ProtectionFailure, usize);
+
+/// A message under one assumption about the keys that are not known.
+struct Rehearsal<'a> {
+    message: Message<'a>,
+    author: Author<'a>,
+    /// Why the author's S/MIME certificate cannot sign now, if it cannot.
+    signing_fault: Option<&'a str>,
+    readers: Vec<Reader<'a>>,
 }
 
 pub(super) fn domains_of(author: Option<&Mailbox>) -> Vec<DomainName> {
@@ -60,207 +84,172 @@ pub(super) fn explain(
     envelope: &mut v1::Envelope,
     out: &mut Explanation,
 ) -> Result<Applied, Refusal> {
-    let described = draft
-        .store_protection(policy, authors, envelope, |mail, plan| describe(policy, mail, &plan, author, given, out));
+    let flow = envelope.flow.clone().unwrap_or_default();
+    let described = draft.store_protection(policy, authors, envelope, |mail, plan| {
+        describe(policy, mail, &plan, (author, &flow), given, out)
+    });
     let is_required = |number| envelope.plan.as_ref().is_some_and(|plan| plan.requires_encryption(number));
     let reads_author = draft.may_be_protected(policy) && policy.protections().requires_encryption();
     if reads_author && author.is_none() && !(0..).take(out.deliveries.len()).all(is_required) {
         let text = "the From field, for encrypt.require of its domain".to_owned();
         out.note_as(Fact::Message, text, super::Source::default());
     }
-    described.flatten().unwrap_or(Ok(Applied { is_signed: false, is_encrypted: Some(false) }))
+    described.unwrap_or(Ok(Applied { is_signed: false, is_encrypted: Some(false) }))
 }
 
 fn describe(
     policy: &PolicySnapshot,
     mail: &Mail<'_>,
     plan: &ProtectionPlan,
-    author: Option<&Mailbox>,
+    (author, flow): (Option<&Mailbox>, &v1::FlowDelivery),
     given: &Given<'_>,
     out: &mut Explanation,
-) -> Option<Result<Applied, Refusal>> {
-    let author = author.or(mail.sender.mailbox());
-    let signer = author.and_then(Mailbox::domain).filter(|own| plan.signers.contains(own));
-    let signer = signer.unwrap_or(&plan.domain);
-    let document = format!("Protection/{signer}");
-    let signing = if plan.signers.contains(signer) { signs(policy, mail, signer, author, given) } else { Ok(false) };
-    let is_signed = match signing {
-        Ok(false) if plan.is_signature_asked => {
-            let text = format!(
-                "Protection of {signer}: the message has to be signed, and there is no key for its From address, \
-                 or its submitter may not use that"
-            );
-            return Some(Err(Refusal::new(&Reply::new(550, (5, 7, 5), text), source(document, "sign"))));
-        }
-        Ok(is_signed) => is_signed,
-        Err(why) => {
-            let text = format!("Protection of {signer} does not work: {why}. Its policy document has to be corrected");
-            return Some(Err(Refusal::new(&Reply::new(451, (4, 7, 5), text), source(document, "sign"))));
-        }
+) -> Result<Applied, Refusal> {
+    let content = given.keys.map(|keys| keys.content(&given.message.to_header())).unwrap_or_default();
+    let message = Message { policy, plan, content, is_queued: false };
+    let (author, signing_fault) = signing(policy, mail, plan, author.or(mail.sender.mailbox()), given);
+    let each = || mail.recipients.iter().zip(&plan.owed);
+    let known: Vec<_> = each().map(|(to, owed)| KnownKeys::of(policy, &to.mailbox, owed, given)).collect();
+    let names: Vec<(String, CanonicalAddress)> =
+        each().map(|(to, _)| (to.named().as_given().to_lowercase(), policy.domains().canonical(&to.mailbox))).collect();
+    let [hoped, feared] = [true, false].map(|has_key| {
+        let reader = |index: usize| {
+            let (key, is_own_mailbox) = known[index].assuming(has_key);
+            let (named, address) = &names[index];
+            let is_shown = !flow.is_copy(mail.recipients[index].number);
+            Reader { index, named, address, owed: &plan.owed[index], key, is_shown, is_own_mailbox }
+        };
+        let readers = (0..known.len()).map(reader).collect();
+        Rehearsal { message, author, signing_fault: signing_fault.as_deref(), readers }
+    });
+
+    // Acceptance judges the recipients of each domain together, and the fault of a copy refuses no message.
+    let at_acceptance = |r: &Reader<'_>| r.is_shown.then(|| mail.recipients[r.index].mailbox.domain());
+    let applied = accept([&hoped, &feared].map(|one| (one, one.outcomes(at_acceptance))), out)?;
+
+    let at_delivery = |r: &Reader<'_>| {
+        let to = &mail.recipients[r.index];
+        Some((to.mailbox.domain(), r.is_shown, flow.route_of(to.number).map(|route| &route.rule)))
     };
-    let mut is_encrypted = Some(true);
-    // Each domain gets a content of its own.
-    let mut parts: BTreeMap<_, Vec<Addressee<'_>>> = BTreeMap::new();
-    for (recipient, owed) in mail.recipients.iter().zip(&plan.owed) {
-        let delivery = &mut out.deliveries[recipient.number as usize];
-        let rule = policy.protections().of(owed.documents.first()?)?;
-        let document = match owed.encryption {
-            Encryption::Never => document.clone(),
-            _ => format!("Protection/{}", rule.document().name),
-        };
-        let (key, chosen) = key(policy, rule, recipient, owed, given);
-        let names = || Vec::from_iter(policy.domains().canonical(&recipient.mailbox).names());
-        let decrypting = policy.decrypting_for(&recipient.mailbox, owed).zip(given.keys);
-        let is_futile = decrypting.is_some_and(|(own, keys)| {
-            keys.decrypting(own.document(), &names()).make_encryption_futile(chosen.as_deref())
-        });
-        let is_apart = is_futile || (owed.is_excepted && owed.encryption == Encryption::Never);
-        let encryption = match owed.encryption {
-            _ if is_futile => "never",
-            _ if policy.needs_key(owed) => "required",
-            Encryption::Required | Encryption::Preferred => "preferred",
+    let outcomes = hoped.outcomes(at_delivery).into_values().zip(feared.outcomes(at_delivery).into_values());
+    for (reader, (best, worst)) in hoped.readers.iter().zip(outcomes) {
+        let delivery = &mut out.deliveries[mail.recipients[reader.index].number as usize];
+        let document = hoped.document(reader);
+        let encryption = match reader.encryption() {
             Encryption::Never => "never",
+            _ if policy.needs_key(reader.owed) => "required",
+            Encryption::Required | Encryption::Preferred => "preferred",
         };
-        let protection = OwedProtection { document: document.clone(), encryption, signature: is_signed };
-        delivery.protection = (is_signed || encryption != "never").then_some(protection);
-        if is_apart {
-            is_encrypted = is_encrypted.map(|all| all && delivery.copy.is_some());
-            continue;
-        }
-        let addressee = Addressee { recipient, owed, rule, key };
-        delivery.is_key_unknown = addressee.key == Key::Unknown;
-        if owed.encryption == Encryption::Required && addressee.may_pick_up() {
-            delivery.pickup = Some(source(document, "encrypt.otherwise"));
-        }
-        // The fault of a copy refuses no message.
-        if delivery.copy.is_none() {
-            parts.entry(recipient.mailbox.domain()).or_default().push(addressee);
-        }
+        let signature = matches!(best, Ok(Some(Treatment { signature: Ok(_), .. })));
+        delivery.pickup = matches!(worst, Ok(None)).then(|| source(document.clone(), "encrypt.otherwise"));
+        let protection = OwedProtection { document, encryption, signature };
+        delivery.protection = (signature || encryption != "never").then_some(protection);
+        let leaving = leaving(&best);
+        delivery.leaves = Some(if leaving == self::leaving(&worst) { leaving } else { Leaving::Unknown });
+        delivery.format_choices = policy.format_choices(reader.owed, reader.address);
+        delivery.unknown_key = known[reader.index].unknown.filter(|_| !reader.is_own_mailbox);
     }
-    for part in parts.into_values() {
-        match encrypts(policy, part, out) {
-            Ok(this) => is_encrypted = is_encrypted.zip(this).map(|(all, this)| all && this),
-            Err(refusal) => return Some(Err(refusal)),
-        }
-    }
-    Some(Ok(Applied { is_signed, is_encrypted }))
+    Ok(applied)
 }
 
-/// Returns whether the relay signs the message, or why it cannot although it has to.
-fn signs(
+/// Returns what can sign the message, and why the author's S/MIME certificate cannot do so now.
+fn signing<'a>(
     policy: &PolicySnapshot,
     mail: &Mail<'_>,
-    signer: &DomainName,
+    plan: &'a ProtectionPlan,
     author: Option<&Mailbox>,
     given: &Given<'_>,
-) -> Result<bool, String> {
-    let Some((author, rule)) = author.zip(policy.protections().of(signer)) else {
-        return Ok(false);
-    };
-    let may_sign = |path: ReversePath| policy.may_sign(signer, mail.submitter, &path);
-    if !rule.signs()
-        || policy.is_outsiders_mail(mail.submitter, mail.sender, mail.stored)
-        || !ReversePath::parse(author.as_given()).is_ok_and(may_sign)
-    {
-        return Ok(false);
-    }
-    let Some(keys) = given.keys else {
-        return Ok(true);
-    };
-    let names = Vec::from_iter(policy.domains().canonical(author).names());
-    keys.signs(rule.document(), &names)
+) -> (Author<'a>, Option<String>) {
+    let path = author.and_then(|author| ReversePath::parse(author.as_given()).ok());
+    let names: Vec<_> =
+        author.iter().flat_map(|author| Vec::from_iter(policy.domains().canonical(author).names())).collect();
+    let rule = policy.signing_rule(plan, mail.submitter, path.as_ref());
+    let found = rule.map(|rule| given.keys.map_or((Formats::ALL, None), |keys| keys.signing(rule.document(), &names)));
+    let keys = found.as_ref().map(|(formats, _)| *formats).map_err(|why| *why);
+    (Author { signer: plan.signer(author), keys, ambiguity: None }, found.ok().and_then(|(_, fault)| fault))
 }
 
-/// Also returns the fingerprints of the keys that could be chosen, unless they are not known.
-fn key(
-    policy: &PolicySnapshot,
-    rule: &ProtectionRule,
-    recipient: &FinalRecipient,
-    owed: &Owed,
-    given: &Given<'_>,
-) -> (Key, Option<Vec<Vec<u8>>>) {
-    let Some(keys) = given.keys else {
-        return (Key::Unknown, None);
-    };
-    let canonical = policy.domains().canonical(&recipient.mailbox);
-    let names = Vec::from_iter([recipient.mailbox.to_string()].into_iter().chain(canonical.names()));
-    let documents = owed.documents.iter().filter_map(|name| policy.protections().of(name));
-    let found: Vec<RecipientKeys> = documents.map(|rule| keys.recipient(rule.document(), &names)).collect();
-    let is_listed = found.iter().any(|keys| keys.is_listed);
-    let has_valid_smime = found.iter().any(|keys| keys.has_valid_smime);
-    let has_valid_openpgp = found.iter().any(|keys| keys.has_valid_openpgp);
-    let is_taken = |format: Format| {
-        let mut rules = owed.content_rules.iter().filter_map(|name| policy.contents().get(name));
-        rules.all(|rule| rule.document().encrypted.is_empty() || rule.document().encrypted().any(|f| f == format))
-    };
-    let key = if (has_valid_smime && is_taken(Format::Smime)) || (has_valid_openpgp && is_taken(Format::Openpgp)) {
-        Key::Usable
-    } else if has_valid_smime || has_valid_openpgp {
-        Key::OtherFormat
-    } else if is_listed
-        || !(rule.looks_up() || rule.document().learning.is_some())
-        || owed.encryption == Encryption::Never
-    {
-        Key::Missing
-    } else {
-        given.has_published_key.map_or(Key::Unknown, |has| if has { Key::Usable } else { Key::Missing })
-    };
-    let chosen: Vec<_> = found.into_iter().flat_map(|keys| keys.chosen).collect();
-    (key, Some(chosen).filter(|chosen| key == Key::Missing || !chosen.is_empty()))
-}
-
-impl Addressee<'_> {
-    /// Whether it may have no key, and then reads the message on a web page. No Content rule accepts one.
-    fn may_pick_up(&self) -> bool {
-        self.rule.document().pickup
-            && self.owed.content_rules.is_empty()
-            && matches!(self.key, Key::Missing | Key::Unknown)
+fn leaving(outcome: &Outcome) -> Leaving {
+    match outcome {
+        Ok(Some(Treatment { encryption: Ok(_), .. })) => Leaving::Encrypted,
+        Ok(Some(_)) => Leaving::InClear,
+        Ok(None) => Leaving::PickedUp,
+        Err(_) => Leaving::Never,
     }
 }
 
-/// Returns whether the content that the recipients in one domain share is encrypted, or `None` if that is not known.
-fn encrypts(policy: &PolicySnapshot, part: Vec<Addressee<'_>>, out: &mut Explanation) -> Result<Option<bool>, Refusal> {
-    let by = |to: &Addressee<'_>, field| source(format!("Protection/{}", to.rule.document().name), field);
-    let (picking, mut others): (Vec<_>, Vec<_>) = part.into_iter().partition(|to| to.may_pick_up());
-    let is_required = |to: &Addressee<'_>| to.owed.encryption == Encryption::Required;
-    if others.iter().any(is_required) {
-        for to in picking {
-            out.deliveries[to.recipient.number as usize].pickup = Some(by(&to, "encrypt.otherwise"));
+/// Judges the outcomes with all unknown keys, and with none of them.
+fn accept(both: [(&Rehearsal<'_>, BTreeMap<usize, Outcome>); 2], out: &mut Explanation) -> Result<Applied, Refusal> {
+    let [(hoped, best), (feared, worst)] = &both;
+    let failure = |all: &BTreeMap<usize, Outcome>| all.values().find_map(|outcome| outcome.clone().err());
+    if let Some(failure) = failure(best) {
+        return Err(hoped.refusal(failure));
+    }
+    if let Some(failure) = failure(worst) {
+        let reader = &feared.readers[failure.1];
+        out.note(Fact::PublishedKey, "whether the recipients have keys", source(feared.document(reader), "encrypt"));
+        // A domain has pick-up because its recipients usually have no key.
+        if feared.has_pickup(reader) {
+            return Err(feared.refusal(failure));
         }
-    } else {
-        others.extend(picking.into_iter().filter(|to| !is_required(to)));
     }
-    let Some(needy) = others.iter().find(|to| policy.needs_key(to.owed)) else {
-        // Preferred encryption needs the wish and a key for each of them.
-        let prevents = |to: &Addressee<'_>| {
-            to.owed.encryption == Encryption::Never || matches!(to.key, Key::Missing | Key::OtherFormat)
-        };
-        return Ok(if others.is_empty() || others.iter().any(prevents) {
-            Some(false)
-        } else {
-            others.iter().all(|to| to.key == Key::Usable).then_some(true)
-        });
+    let is_encrypted = |all: &BTreeMap<usize, Outcome>| {
+        let mut sent = all.values().map(leaving).filter(|leaving| *leaving != Leaving::PickedUp).peekable();
+        sent.peek().is_some() && sent.all(|leaving| leaving == Leaving::Encrypted)
     };
-    let rule = needy.rule;
-    let name = &needy.rule.document().name;
-    let lacking = others.iter().find(|to| matches!(to.key, Key::Missing | Key::OtherFormat));
-    let unknown = others.iter().find(|to| to.key == Key::Unknown).filter(|_| lacking.is_none());
-    if unknown.is_some() {
-        out.note(Fact::PublishedKey, "whether the recipients have keys", by(needy, "encrypt"));
+    let mut signatures = best.values().flatten().flatten().map(|treatment| treatment.signature);
+    let first = signatures.next();
+    Ok(Applied {
+        is_signed: first.is_some_and(|first| first.is_ok() && signatures.all(|other| other == first)),
+        is_encrypted: Some(is_encrypted(best)).filter(|with_keys| *with_keys == is_encrypted(worst)),
+    })
+}
+
+impl Rehearsal<'_> {
+    /// Decides for each group of recipients that `group` makes, and returns the outcomes by the recipients' indexes.
+    fn outcomes<K: Ord>(&self, group: impl Fn(&Reader<'_>) -> Option<K>) -> BTreeMap<usize, Outcome> {
+        let mut groups = BTreeMap::<_, Vec<_>>::new();
+        for (key, reader) in self.readers.iter().filter_map(|reader| Some((group(reader)?, reader))) {
+            groups.entry(key).or_default().push(reader);
+        }
+        let mut outcomes = BTreeMap::new();
+        for part in groups.values().flat_map(|readers| self.message.parts(readers)) {
+            let (pickups, sent) = self.message.pickups(&part);
+            outcomes.extend(pickups.iter().map(|reader| (reader.index, Ok(None))));
+            if let Some(strictest) = sent.iter().max_by_key(|reader| reader.encryption()) {
+                let outcome = self.decide(&sent).map(Some).map_err(|failure| (failure, strictest.index));
+                outcomes.extend(sent.iter().map(|reader| (reader.index, outcome.clone())));
+            }
+        }
+        outcomes
     }
-    // A domain has pick-up because its recipients usually have no key.
-    let Some(to) = lacking.or(unknown.filter(|_| rule.document().pickup)) else {
-        return Ok(unknown.is_none().then_some(true));
-    };
-    let text = format!(
-        "Protection of {name}: mail to {} has to be encrypted, and there is no valid key for {}",
-        needy.recipient.named(),
-        to.recipient.mailbox
-    );
-    let because = match to.key {
-        Key::OtherFormat => Some("no key has a format that the Content rules take"),
-        _ if rule.document().pickup => Some("there is no pick-up for mail under a Content rule"),
-        _ => None,
-    };
-    Err(Refusal::new(&Reply::new(550, (5, 7, 5), text), by(needy, "encrypt")).because(because))
+
+    fn decide(&self, readers: &[&Reader<'_>]) -> Result<Treatment, ProtectionFailure> {
+        let treatment = self.message.decide(readers, &self.author)?;
+        match self.signing_fault.filter(|_| treatment.signature == Ok(KeyFormat::Smime)) {
+            Some(why) => Err(ProtectionFailure::unusable_keys(self.author.signer.as_str(), why)),
+            None => Ok(treatment),
+        }
+    }
+
+    /// Returns the document that asks for the most for `reader`, as "Protection/name".
+    fn document(&self, reader: &Reader<'_>) -> String {
+        let asking = reader.owed.documents.first().filter(|_| reader.owed.encryption != Encryption::Never);
+        format!("Protection/{}", asking.unwrap_or(self.author.signer))
+    }
+
+    fn has_pickup(&self, reader: &Reader<'_>) -> bool {
+        self.message.policy.deciding_rule(reader.owed).is_some_and(|rule| rule.document().pickup)
+    }
+
+    fn refusal(&self, (failure, index): Failure) -> Refusal {
+        let reader = &self.readers[index];
+        if !failure.lacks_encryption {
+            return Refusal::new(&failure.reply(), source(format!("Protection/{}", self.author.signer), "sign"));
+        }
+        let lacks_key = |r: &Reader<'_>| matches!(r.key, KeyState::Missing(_)) && !r.owed.content_rules.is_empty();
+        let is_by_rule = self.has_pickup(reader) && self.readers.iter().any(lacks_key);
+        let because = is_by_rule.then_some("there is no pick-up for mail under a Content rule");
+        Refusal::new(&failure.reply(), source(self.document(reader), "encrypt")).because(because)
+    }
 }

@@ -167,6 +167,22 @@ limits     5 connections, 100 messages on each (Destination/partner.example: lim
 }
 
 /// Explains a submission by `app`, under one Flow rule with these actions and with `more` documents.
+#[test]
+fn the_limits_are_those_that_the_first_hop_has_for_all_its_routes() {
+    let route = "route: { host: hub.example, limits: { connections: 3 } }";
+    let other = "---\nkind: Destination\nname: other.example\nroute: { host: hub.example, limits: { connections: 2 } }";
+    for (more, connections, by) in [
+        (String::new(), 3, "Destination/far.example: route"),
+        ("limits: { connections: 1 }".to_owned(), 1, "Destination/far.example: limits"),
+        (format!("limits: {{ connections: 9 }}\n{other}"), 2, "Destination/other.example: route"),
+    ] {
+        let yaml =
+            format!("kind: Domain\nname: far.example\n---\nkind: Destination\nname: far.example\n{route}\n{more}");
+        let delivery = &ask_under(&yaml, "x@b.example", "bob@far.example", |_| {}).deliveries[0];
+        assert_eq!((delivery.connections, delivery.limits.to_string().as_str()), (connections, by));
+    }
+}
+
 fn submit(from: &str, actions: &str, more: &str) -> Explanation {
     let yaml = format!(
         "kind: Submitter\nname: app\nnetworks: 192.0.2.1\nsenders: '*'\n---\n\

@@ -1,5 +1,5 @@
 //! The human-readable output of `policy explain`.
-use super::{Delivery, Explanation, NextHop};
+use super::{Delivery, Explanation, Leaving, NextHop};
 use std::fmt;
 
 impl fmt::Display for Explanation {
@@ -66,6 +66,12 @@ impl fmt::Display for Delivery {
         }
         if let Some(setting) = &self.pickup {
             write!(f, "\npick-up    unless a key is found to encrypt it ({setting})")?;
+        }
+        let is_owed = self.protection.as_ref().is_some_and(|owed| owed.encryption != "never");
+        match self.leaves {
+            None | Some(Leaving::Unknown) => {}
+            Some(Leaving::InClear) if !is_owed => {}
+            Some(leaving) => write!(f, "\nleaves     {}", leaving.words())?,
         }
         if let Some(setting) = &self.utf8_header {
             write!(f, "\nSMTPUTF8   not required for the header ({setting})")?;

@@ -45,6 +45,12 @@ impl ReceivedMessage {
         self.fields.get(name).into_iter().flatten().map(String::as_str)
     }
 
+    /// Returns the fields as a header.
+    pub(crate) fn to_header(&self) -> String {
+        let fields = self.fields.iter().flat_map(|(name, values)| values.iter().map(move |value| (name, value)));
+        fields.map(|(name, value)| [name, ": ", value, "\r\n"].concat()).collect()
+    }
+
     /// Whether a field is recorded under this name, which must be in lower case.
     pub(crate) fn has_field(&self, name: &str) -> bool {
         self.fields.contains_key(name)

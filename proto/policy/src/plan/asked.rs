@@ -5,9 +5,14 @@ use crate::{Encryption, PolicySnapshot, ProtectionRule};
 use sealane_types::DomainName;
 
 impl PolicySnapshot {
-    /// Tightens `owed` by what was asked for, with the keys of `rule`. Returns the strictest setting for any
-    /// recipient, or `None` if nothing was asked for.
-    pub(super) fn apply_asked(&self, rule: &ProtectionRule, mail: &Mail<'_>, owed: &mut [Owed]) -> Option<Encryption> {
+    /// Tightens `owed` by what was asked for, with the keys of `rule`, or with none if no document is left. Returns the
+    /// strictest setting for any recipient, or `None` if nothing was asked for.
+    pub(super) fn apply_asked(
+        &self,
+        rule: Option<&ProtectionRule>,
+        mail: &Mail<'_>,
+        owed: &mut [Owed],
+    ) -> Option<Encryption> {
         let stored = mail.stored?;
         let asked = Encryption::from(stored.asked_encryption());
         if asked == Encryption::Never {
@@ -15,18 +20,19 @@ impl PolicySnapshot {
         }
         let mut strictest = Encryption::Never;
         let domains = self.domains();
-        for (owed, FinalRecipient { mailbox, .. }) in owed.iter_mut().zip(&mail.recipients) {
+        for (owed, FinalRecipient { number, mailbox, .. }) in owed.iter_mut().zip(&mail.recipients) {
+            let is_excepted = || match rule {
+                Some(rule) => rule.excepts(&domains.canonical(mailbox)),
+                None => !stored.is_asked_for(*number),
+            };
             // An exception yields to the sender, unless the mail stays with us.
-            if domains.is_local(mailbox) && rule.excepts(&domains.canonical(mailbox)) {
+            if domains.is_local(mailbox) && is_excepted() {
                 owed.is_excepted = true;
                 continue;
             }
             owed.is_asked = true;
             strictest = asked;
-            if asked > owed.encryption {
-                owed.encryption = asked;
-                owed.documents = Vec::from_iter(domain_of(rule));
-            }
+            owed.tighten(asked, rule.and_then(domain_of));
         }
         Some(strictest)
     }
@@ -46,6 +52,8 @@ impl PolicySnapshot {
             domain,
             signers: Vec::new(),
             is_signature_asked: false,
+            checkable_signature: None,
+            is_outsiders_mail: false,
             owed,
         })
     }

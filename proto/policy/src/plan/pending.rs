@@ -1,8 +1,9 @@
 //! What the members behind an unresolved copy are owed. They become known only when the directory answers,
 //! and the policy may have changed by then, so the message keeps the lists of its acceptance.
-use super::{AddressGraph, Concern, Mail, Owed, all_authors, apply, store_encryption};
+use super::{AddressGraph, Concern, FinalRecipient, Mail, Members, Owed, all_authors, apply, store_encryption};
 use crate::{Encryption, PolicySnapshot, ProtectionRule};
 use sealane_records::v1;
+use sealane_smtp::xtext;
 
 /// The maximum size of all lists of one message, in bytes. One that does not fit covers everybody, and
 /// excepts nobody.
@@ -29,6 +30,38 @@ impl PolicySnapshot {
         };
         let all = rules.into_iter().map(lists);
         all.filter(|lists| !lists.require.is_empty() || !lists.prefer.is_empty()).collect()
+    }
+
+    /// Whether the members of a group could be owed more than `mail` has for them so far.
+    pub fn may_tighten_members(&self, mail: &Mail<'_>) -> bool {
+        let is_pending = mail.stored.is_some_and(|plan| !plan.pending.is_empty());
+        !mail.submitter.is_empty() && (is_pending || !self.pending_protection(mail).is_empty())
+    }
+
+    /// Returns the plan for the recipients of `mail` as it will be once the unresolved `groups` have been replaced with
+    /// their members. It says nothing of other recipients.
+    pub fn plan_with_members(&self, mail: &Mail<'_>, groups: Vec<(FinalRecipient, Members)>) -> v1::DeliveryPlan {
+        let mut envelope = v1::Envelope {
+            reverse_path: mail.sender.to_string(),
+            plan: mail.stored.cloned().map(Box::new),
+            ..Default::default()
+        };
+        for FinalRecipient { number, mailbox, original } in
+            mail.recipients.iter().chain(groups.iter().map(|(to, _)| to))
+        {
+            let index = *number as usize;
+            envelope.recipients.resize(envelope.recipients.len().max(index + 1), v1::Recipient::default());
+            envelope.recipients[index] = v1::Recipient {
+                mailbox: mailbox.as_given().to_owned(),
+                orcpt: original.iter().map(|named| xtext::original_recipient(&named.to_string())).collect(),
+                ..Default::default()
+            };
+        }
+        for (group, members) in groups {
+            // A group that is too large gets no message, so it leads to nobody.
+            let _ = self.resolve(&mut envelope, mail.submitter, group.number, members);
+        }
+        envelope.plan.map(|plan| *plan).unwrap_or_default()
     }
 
     /// Adds to `record` what its pending lists ask for the recipients of `members`.

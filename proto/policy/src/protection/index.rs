@@ -27,6 +27,7 @@ impl Protections {
         users: impl IntoIterator<Item = v1::UserKeyDocument>,
         contents: &ContentRules,
     ) -> Self {
+        let written: BTreeSet<_> = documents.keys().cloned().collect();
         for user in users {
             let name = sealane_records::domain_of(&user.name);
             let document =
@@ -43,12 +44,13 @@ impl Protections {
             if !document.recipients_pem.is_empty() || document.learning.is_some() {
                 document.revocations_pem.extend(lists.iter().flat_map(|list| ["\n", list.as_str()]));
             }
-            all.add(document);
+            let is_implicit = !written.contains(&document.name);
+            all.add(document, is_implicit);
         }
         all
     }
 
-    fn add(&mut self, document: v1::ProtectionDocument) {
+    fn add(&mut self, document: v1::ProtectionDocument, is_implicit: bool) {
         if let Some(answers) = &document.answers {
             self.reply_domains.extend([document.name.clone(), answers.domain.clone()]);
         }
@@ -57,7 +59,7 @@ impl Protections {
         self.has_pickup |= document.pickup;
         self.has_learning |= document.learning.is_some();
         self.requires_encryption |= !document.require.is_empty();
-        self.rules.insert(document.name.clone(), ProtectionRule::new(document));
+        self.rules.insert(document.name.clone(), ProtectionRule { is_implicit, ..ProtectionRule::new(document) });
     }
 
     /// Returns the Protection rule for mail submitted by senders of this domain.

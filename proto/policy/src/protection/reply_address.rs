@@ -6,14 +6,17 @@
 //! ```
 //!
 //! `h` is 40 bits of HMAC-SHA-256 over both addresses, in base32. An address does not expire, because it gives its
-//! author no right that a submitter lacks.
+//! author no right that a submitter lacks. It lives on in mailboxes whatever becomes of the policy, so it is known by
+//! its form in any domain, and refused if it cannot be honoured.
 use crate::{CanonicalAddress, PolicySnapshot, ProtectionRule, domain::srs::joined};
 use aws_lc_rs::{constant_time, hmac};
+use sealane_mutants::mutant;
 use sealane_records::v1::PickupAnswers;
 use sealane_types::{DomainName, Mailbox, Reply, ReversePath};
 
 const PREFIX: &str = "reply=";
 const HASH_BYTES: usize = 5;
+const HASH_CHARACTERS: usize = HASH_BYTES * 8 / 5;
 /// The longest address that fits a path of 256 bytes (RFC 5321 section 4.5.3.1.3).
 const MAX_ADDRESS_BYTES: usize = 254;
 
@@ -45,12 +48,21 @@ impl Answering<'_> {
     }
 }
 
-/// Returns the hash and the recipient in a reply address.
-fn parse(address: &Mailbox) -> Option<(String, Mailbox)> {
+/// Returns what follows the prefix in the local part of `address`.
+fn after_prefix(address: &Mailbox) -> Option<String> {
     let local = address.local_part_unquoted();
-    let (hash, rest) = local.get(PREFIX.len()..)?.split_once('=')?;
+    let (start, rest) = local.split_at_checked(PREFIX.len())?;
+    start.eq_ignore_ascii_case(PREFIX).then(|| rest.to_owned())
+}
+
+/// Returns the hash and the recipient in `address`, if that has the whole form of a reply address.
+fn parse(address: &Mailbox) -> Option<(String, Mailbox)> {
+    let fields = after_prefix(address)?;
+    let (hash, rest) = fields.split_once('=')?;
     let (host, user) = rest.split_once('=')?;
-    Some((hash.to_ascii_lowercase(), joined(user, host)?))
+    let hash = hash.to_ascii_lowercase();
+    let is_hash = hash.len() == HASH_CHARACTERS && hash.bytes().all(|b| matches!(b, b'a'..=b'z' | b'2'..=b'7'));
+    (is_hash && !user.is_empty()).then_some((hash, joined(user, host)?))
 }
 
 fn refusal() -> Reply {
@@ -96,34 +108,35 @@ impl PolicySnapshot {
     /// Refuses a recipient that has the form of a reply address. One is replaced before it is admitted.
     pub(crate) fn refuse_reply_address(&self, address: &Mailbox) -> Result<(), Reply> {
         let is_ours = address.domain().is_some_and(|domain| self.protections().has_reply_addresses(domain));
-        let has_prefix = || {
-            address.local_part_unquoted().get(..PREFIX.len()).is_some_and(|start| start.eq_ignore_ascii_case(PREFIX))
-        };
+        let has_form = || parse(address).is_some() && !mutant!(ForgetsReplyAddresses);
         // A `replyDomain` has no other addresses, and a mistyped one must not leave in clear.
-        let is_only_for_replies = |domain| !self.domains().serves(domain) && self.protections().of(domain).is_none();
-        if is_ours && (has_prefix() || address.domain().is_some_and(is_only_for_replies)) {
-            Err(refusal())
-        } else {
-            Ok(())
-        }
+        let is_only_for_replies = |domain| {
+            !self.domains().serves(domain) && self.protections().of(domain).is_none_or(ProtectionRule::is_implicit)
+        };
+        let is_mistyped = || after_prefix(address).is_some() || address.domain().is_some_and(is_only_for_replies);
+        if has_form() || (is_ours && is_mistyped()) { Err(refusal()) } else { Ok(()) }
     }
 
-    /// Returns the recipient for whom a submission's `address` stands, without verifying it. Only relays have the
-    /// secret for that.
-    pub(crate) fn behind_unverified_reply_address(&self, address: &Mailbox) -> Option<Mailbox> {
-        self.refuse_reply_address(address).err()?;
+    /// Returns the recipient for whom `address` may stand in a submission from `sender`, without verifying it. Only
+    /// relays have the secret for that.
+    pub(crate) fn behind_unverified_reply_address(&self, sender: &ReversePath, address: &Mailbox) -> Option<Mailbox> {
+        self.answering(sender.mailbox()?)?;
         Some(parse(address)?.1)
     }
 
     /// Returns the recipient for whom `address` stands in a submission from `sender`, if it is a valid reply address.
     pub fn behind_reply_address(&self, sender: &ReversePath, address: &Mailbox) -> Option<Mailbox> {
-        self.refuse_reply_address(address).err()?;
+        let (hash, recipient) = parse(address)?;
         // Anybody could compute the hashes of an empty secret.
         let answering = self.answering(sender.mailbox()?).filter(|of| !of.answers.secret.is_empty())?;
-        let (hash, recipient) = parse(address)?;
-        constant_time::verify_slices_are_equal(answering.hash(&recipient).as_bytes(), hash.as_bytes()).ok()?;
-        Some(recipient)
+        let verified = constant_time::verify_slices_are_equal(answering.hash(&recipient).as_bytes(), hash.as_bytes());
+        (verified.is_ok() || mutant!(AcceptsAnyReplyCode)).then_some(recipient)
     }
+}
+
+/// Whether `address` has the whole form of a reply address.
+pub(crate) fn is_reply_address(address: &Mailbox) -> bool {
+    parse(address).is_some()
 }
 
 #[cfg(test)]
@@ -164,6 +177,27 @@ mod tests {
             assert_eq!(behind("ann@clinic.example", &address.replace("home.", "evil.")), None);
             for role in [ListenerRole::Mx, ListenerRole::Submission] {
                 assert_eq!(policy.admit_recipient(role, &mailbox(address), 0), Err(refusal()));
+            }
+        }
+    }
+
+    #[test]
+    fn an_address_is_known_by_its_form_whatever_the_policy_has_become() {
+        let ann = ReversePath::parse("ann@clinic.example").unwrap();
+        let pat = mailbox("pat@home.example");
+        let before = policy("{ answers: true, replyDomain: secure.clinic.example }");
+        let old = before.reply_address(&mailbox("ann@clinic.example"), &pat).unwrap().reply_to;
+        let moved = policy("{ answers: true, replyDomain: answers.example }");
+        assert_eq!(moved.behind_reply_address(&ann, &old), Some(pat));
+        for after in [policy("{}"), PolicySnapshot::new(1, []).unwrap()] {
+            let admit = |address: &str| after.admit_recipient(ListenerRole::Submission, &mailbox(address), 0).err();
+            assert_eq!(after.behind_reply_address(&ann, &old), None);
+            assert_eq!(admit(old.as_given()), Some(refusal()));
+            assert_eq!(admit("\"REPLY=K3XQ7W2M=home.example=a b\"@clinic.example"), Some(refusal()));
+            for other in
+                ["reply=ticket", "reply=12345678=a.example=b", "reply=k3xq7w2m=a=b", "reply=k3xq7w2m=a.example="]
+            {
+                assert_eq!(admit(&format!("{other}@far.example")), None, "{other}");
             }
         }
     }

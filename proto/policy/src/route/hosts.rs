@@ -1,5 +1,5 @@
 //! The hosts that routes name, and the limits that all routes to one of them share.
-use crate::{Destination, Destinations, Limits, PolicySnapshot};
+use crate::{Destination, Destinations, Limits, PolicySnapshot, Source};
 use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::HEXLOWER;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
@@ -75,17 +75,21 @@ pub fn warm_up_receiver(destination: &Destination, provider: Option<&str>) -> Op
     })
 }
 
-/// The limits of each host that a route limits, by [`host_key`].
+/// The limits of each host that a route limits, by [`host_key`], with the route that allows the fewest connections.
 #[derive(Debug, Clone, Default)]
-pub struct HostLimits(BTreeMap<String, Limits>);
+pub struct HostLimits(BTreeMap<String, (Limits, Source)>);
 
 impl HostLimits {
     /// Indexes all entries of the `routes`. For each field, the strictest value holds.
-    pub(crate) fn new<'a>(routes: impl Iterator<Item = &'a v1::Route>) -> Self {
+    pub(crate) fn new(routes: &[(Source, &v1::Route)]) -> Self {
         let mut hosts = BTreeMap::new();
-        for entry in routes.flat_map(v1::Route::entries) {
-            if let Some(limits) = entry.limits.as_ref().map(Limits::from) {
-                let known = hosts.entry(host_key(entry)).or_insert(limits);
+        for (source, route) in routes {
+            let limited = route.entries().filter_map(|entry| Some((entry, Limits::from(entry.limits.as_ref()?))));
+            for (entry, limits) in limited {
+                let (known, by) = hosts.entry(host_key(entry)).or_insert_with(|| (limits, source.clone()));
+                if limits.connections < known.connections {
+                    by.clone_from(source);
+                }
                 *known = strictest(*known, limits);
             }
         }
@@ -117,7 +121,7 @@ impl From<&v1::Limits> for Limits {
 impl HostLimits {
     /// Returns the limits of the host with this [`host_key`], or `None` if no route limits it.
     pub fn limits(&self, key: &str) -> Option<Limits> {
-        self.0.get(key).copied()
+        self.0.get(key).map(|(limits, _)| *limits)
     }
 
     /// Whether any route has `limits`.
@@ -135,6 +139,19 @@ impl Destinations {
 }
 
 impl PolicySnapshot {
+    /// Returns the limits that mail for `domain` meets at the first entry of its `way`. If those of a host differ from
+    /// the domain's own, also returns their source. Mere defaults do not apply at a limited host.
+    pub(crate) fn first_hop_limits(&self, domain: &str, way: &Destination) -> (Limits, Option<&Source>) {
+        let Some((of_host, source)) = way.route.as_ref().and_then(|entry| self.hosts().0.get(&host_key(entry))) else {
+            return (way.limits, None);
+        };
+        if !self.destinations().has_limits(domain) {
+            return (*of_host, Some(source));
+        }
+        let both = strictest(way.limits, *of_host);
+        (both, Some(source).filter(|_| both != way.limits))
+    }
+
     /// Returns the name under which mail for `domain` that a Flow rule has `routed` gets default
     /// limits of its own. `None` means that it counts with the domain's other mail, because a
     /// Destination gives the domain limits, or because that mail goes to the same host first.

@@ -212,7 +212,7 @@ impl PolicySnapshot {
     /// Whether a provider gets a provisional 250 for this recipient, to whom only a submitter may write.
     pub fn is_provisional(&self, recipient: &Mailbox) -> bool {
         recipient.domain().is_some_and(|domain| !self.domains().serves(domain))
-            || self.behind_unverified_reply_address(recipient).is_some()
+            || crate::protection::is_reply_address(recipient)
     }
 
     /// Returns the fields to remove from a message of `submitter`.

@@ -171,11 +171,13 @@ impl Job {
                 );
             }
             for (index, mut check) in verdict::checks(rule, &findings).into_iter().enumerate() {
-                let is_relays_encryption = encrypted.is_some() && index == found;
+                let is_relays_encryption = !encrypted.is_empty() && index >= found;
                 check.set_basis(if is_relays_encryption { Basis::Planned } else { basis });
                 checks.push(check);
             }
-            for result in verdict::results(rule, &findings) {
+            // The field is stored with the message, and delivery may yet do less than is planned now.
+            let arrived = (basis == Basis::Arrived).then(|| verdict::results(rule, &findings[..found]));
+            for result in arrived.into_iter().flatten() {
                 if !results.contains(&result) {
                     results.push(result);
                 }

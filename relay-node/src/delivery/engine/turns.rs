@@ -174,6 +174,14 @@ impl<'a> Turns<'a> {
     }
 }
 
+/// Returns all limits that an attempt counts against at the first entry of its route.
+#[cfg(test)]
+pub(crate) fn first_hop_limits(policy: &PolicySnapshot, envelope: &Envelope, destination: &Destination) -> Vec<Limits> {
+    let turns = Turns::new(envelope, None, policy, destination, None);
+    let of_domain = turns.counts_for_domain(0).then_some(turns.limits);
+    of_domain.into_iter().chain(turns.limited_host(0).map(|host| host.limits)).collect()
+}
+
 impl<C: ControlPlane> DeliveryEngine<C> {
     /// Waits for the domain's turn, unless the attempt has it. Returns `None` on timeout or shutdown.
     pub(super) async fn enter_domain(&self, turns: &mut Turns<'_>, until: Instant) -> Option<()> {

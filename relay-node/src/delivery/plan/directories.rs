@@ -5,11 +5,15 @@ use crate::{
 };
 use sealane_directory::NotExpanded;
 use sealane_policy::PolicySnapshot;
+use sealane_runtime::blocking;
 use sealane_types::EnhancedStatus;
+use std::sync::Arc;
+
+const NO_ANSWER: &str = "the directory does not answer";
 
 impl<C: ControlPlane> DeliveryEngine<C> {
     /// Reports the unresolved recipients that a directory replaces, or about which it cannot answer, and those that
-    /// were refused after their 250. Returns the lease for the others.
+    /// were refused after their 250. Returns the lease for the others, with what they are owed as members of those.
     pub(super) async fn ask_directories(&self, lease: &Lease, policy: &PolicySnapshot, ledger: &Ledger) -> Lease {
         let mut others = Vec::new();
         let mut replaced = Vec::new();
@@ -21,6 +25,8 @@ impl<C: ControlPlane> DeliveryEngine<C> {
                 Some(outcome) => replaced.push(outcome),
             }
         }
+        let mut rest = lease.with_recipients(others);
+        failed.extend(self.add_memberships(&mut rest, policy).await);
         self.report_outcomes(lease, failed, ledger).await;
         // These count as no attempt, here as in the queue.
         if !replaced.is_empty() {
@@ -29,7 +35,36 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             let recipients = replaced;
             self.control.report(DeliveryResult { key, recipients }).await;
         }
-        lease.with_recipients(others)
+        rest
+    }
+
+    /// Gives the recipients of `lease` what they are owed as members of the groups that are still unresolved, which may
+    /// be in other leases. If a directory cannot say who those are, takes out and defers those who may be among them.
+    async fn add_memberships(&self, lease: &mut Lease, policy: &PolicySnapshot) -> Vec<RecipientOutcome> {
+        // The sender's own recipients outside the directories' domains do not wait for a copy.
+        let may_be_member = |r: &LeasedRecipient| {
+            let is_copy = lease.envelope.flow.as_ref().is_some_and(|flow| flow.is_copy(r.number));
+            (is_copy || policy.domains().directory_of(&r.mailbox).is_some())
+                && !lease.plan.as_ref().is_some_and(|plan| plan.requires_encryption(r.number))
+        };
+        let (members, others): (Vec<_>, Vec<_>) = lease.envelope.recipients.iter().cloned().partition(may_be_member);
+        if members.is_empty() || lease.unresolved.is_empty() || !policy.may_tighten_members(&lease.mail()) {
+            return Vec::new();
+        }
+        let mut groups = Vec::new();
+        for group in &lease.unresolved {
+            match self.acceptor.directories.members(policy, &group.mailbox).await {
+                Ok(found) => groups.push((group.clone(), found)),
+                Err(NotExpanded::Refused(_)) => {}
+                Err(NotExpanded::Unavailable) => {
+                    lease.envelope.recipients = others;
+                    let failure = HopFailure::own((4, 3, 0), NO_ANSWER);
+                    return members.iter().map(|r| failure.for_recipient(r.number)).collect();
+                }
+            }
+        }
+        lease.plan = Some(Arc::new(blocking::in_place(|| policy.plan_with_members(&lease.mail(), groups))));
+        Vec::new()
     }
 
     /// Returns the outcome of a recipient, or `None` if the message is to be delivered to it.
@@ -65,7 +100,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             }
             Err(NotExpanded::Refused(reply)) => Some(outcome((5, 2, 4), &reply.text)),
             // The status of a routing failure would pause all mail for the domain.
-            Err(NotExpanded::Unavailable) => Some(outcome((4, 3, 0), "the directory does not answer")),
+            Err(NotExpanded::Unavailable) => Some(outcome((4, 3, 0), NO_ANSWER)),
         }
     }
 }

@@ -15,7 +15,7 @@ use crate::{
     queue::lease::{ContentFacts, ControlPlane, HopFailure, Lease, LeaseClock},
 };
 use bytes::Bytes;
-use sealane_content::{MAX_MESSAGE_BYTES, is_encrypted, may_be_encrypted};
+use sealane_content::{MAX_MESSAGE_BYTES, may_be_encrypted};
 use sealane_policy::PolicySnapshot;
 use sealane_runtime::{blocking, world};
 use sealane_wire::v1;
@@ -25,13 +25,12 @@ use std::{ops::ControlFlow, sync::Arc};
 /// 4.5.3.1.6).
 const MAX_LINE_BYTES: usize = 998;
 
-/// The result of signing and encrypting.
+/// The content that is about to leave.
 pub(super) struct Protected {
-    /// `None` if the message stays as it is.
-    pub(super) bytes: Option<Vec<u8>>,
-    /// Whether all for whom the plan requires encryption get it, or are mailboxes for which the relay would decrypt it.
-    pub(super) meets_plan: bool,
-    /// The record for each recipient of the lease, in their order.
+    pub(super) bytes: Vec<u8>,
+    /// Whether it differs from the queue's copy.
+    pub(super) is_rewritten: bool,
+    /// The record for each recipient of the lease, in their order. It is empty if no plan concerns them.
     pub(super) handling: Vec<v1::Handling>,
 }
 
@@ -145,7 +144,7 @@ fn protect(
     let now = world::now_ms() / 1000;
     let facts = MessageFacts::of(&message);
     let plan = protector.plan(policy, outbound, &facts, discovered, now)?;
-    let bytes = protector.make(policy, &outbound.domain, &plan, message, now)?;
+    let bytes = protector.make(policy, &plan, message, now)?;
     for (recipient, handling) in lease.envelope.recipients.iter().zip(&plan.handling) {
         if let Some(key) = &handling.encryption {
             tracing::info!(
@@ -157,14 +156,7 @@ fn protect(
             );
         }
     }
-    let is_required = |number| lease.plan.as_ref().is_some_and(|plan| plan.requires_encryption(number));
-    let mut owed = outbound.recipients.iter().filter(|r| is_required(r.number));
-    let is_spared = owed.all(|r| r.stays_in_clear == Some(v1::Omission::OwnMailbox));
-    Ok(Protected {
-        meets_plan: is_spared || bytes.as_deref().map_or(facts.is_encrypted, is_encrypted),
-        bytes,
-        handling: plan.handling,
-    })
+    Ok(Protected { bytes, is_rewritten: plan.changes_content(), handling: plan.handling })
 }
 
 pub(super) fn failure(trouble: ProtectionFailure) -> Ending {

@@ -167,8 +167,13 @@ async fn mail_is_not_attempted_while_the_memory_to_rewrite_it_is_in_use() {
     };
     let kept = BodyCache::new(64 << 10);
     let mut bench = setup.build();
-    let protector =
-        Protector::new("relay.example".into(), KeyFinder::finding_nothing(), kept.clone(), watch::channel(None).1);
+    let protector = Protector::new(
+        "relay.example".into(),
+        KeyFinder::finding_nothing(),
+        kept.clone(),
+        watch::channel(None).1,
+        Default::default(),
+    );
     bench.engine.protector = Arc::new(protector);
     let mut message = lease(&[BOB]);
     message.envelope.reverse_path = sealane_types::ReversePath::parse("ann@origin.example").unwrap();
@@ -220,7 +225,13 @@ async fn what_must_be_encrypted_never_leaves_in_clear() {
         let web = WebClient::new(rustls::RootCertStore::empty(), guard, 1);
         let (members, stop) = crate::tests::fakes::no_cluster();
         let finder = KeyFinder::new(Arc::new(resolver.unwrap()), web, members, stop);
-        Arc::new(Protector::new("relay.example".into(), finder, BodyCache::new(1 << 20), watch::channel(None).1))
+        Arc::new(Protector::new(
+            "relay.example".into(),
+            finder,
+            BodyCache::new(1 << 20),
+            watch::channel(None).1,
+            Default::default(),
+        ))
     };
     let unknown = send(required, "app", BOB, CONTENT.as_bytes(), |b| b.engine.protector = resolver()).await;
     assert_eq!((unknown.outcome.kind, status(&unknown.outcome).as_str()), (OutcomeKind::Deferred, "4.7.5"));

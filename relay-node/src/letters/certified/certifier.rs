@@ -344,23 +344,30 @@ impl Certifier {
         message: &[u8],
     ) -> Result<Option<Vec<u8>>, ProtectionFailure> {
         let alone = lease.with_recipients(vec![recipient.clone()]);
-        let Some(mut outbound) = OutboundMessage::new(policy, &alone.mail()) else {
-            return Ok(None);
-        };
         let protector = &self.context.protector;
+        let mail = alone.mail();
+        let Some(mut outbound) = OutboundMessage::new(policy, &mail) else {
+            return protector.check_leaving(policy, lease.key.id, &mail, Some(message), &[]).map(|()| None);
+        };
         let now = world::now_ms() / 1000;
         let messages = slice::from_mut(&mut outbound);
         let discovered = protector.look_up(policy, messages, Lookup::Delivery).await;
         blocking::in_place(|| {
             let facts = MessageFacts::of(message);
-            if !facts.is_encrypted && !protector.pickups(policy, &outbound, &discovered, now).is_empty() {
+            if !facts.is_encrypted() && !protector.pickups(policy, &outbound, &discovered, now).is_empty() {
                 return Ok(Some(WITHHELD_COPY.into()));
             }
             let plan = protector.plan(policy, &outbound, &facts, &discovered, now)?;
-            match plan.encryption {
-                Some(_) => protector.make(policy, &outbound.domain, &plan, message.to_vec(), now),
-                None => Ok(None),
-            }
+            let copy =
+                plan.encryption.as_ref().map(|_| protector.make(policy, &plan, message.to_vec(), now)).transpose()?;
+            protector.check_leaving(
+                policy,
+                lease.key.id,
+                &mail,
+                Some(copy.as_deref().unwrap_or(message)),
+                &plan.handling,
+            )?;
+            Ok(copy)
         })
     }
 }

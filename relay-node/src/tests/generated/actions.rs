@@ -81,15 +81,12 @@ impl Case {
         let mut paths: Vec<_> = accepted.flat_map(|((to, _), _)| self.before.paths(*to, true)).collect();
         let requested = Addresses::from_iter(paths.iter().flat_map(|path| path.last().copied()));
         let copies = self.before.archive.iter().flat_map(|a| self.before.paths(*a, true));
-        // The sender's own recipients do not wait for the directory to say who else gets the message.
-        // Nor does a copy that is reached without a group. Others take only the paths that still exist then.
+        // The sender's own recipients outside the directory's domain do not wait for it to say who else gets the
+        // message. All others take the paths that still exist when it answers.
         let later: Vec<_> = self.before.archive.iter().flat_map(|a| self.after.paths(*a, true)).collect();
-        let has_group = |path: &Vec<_>| path.iter().any(|a| self.before.members(*a).is_some());
-        let direct = copies.clone().filter(|path| !has_group(path));
-        let direct = Addresses::from_iter(direct.flat_map(|path| path.last().copied()));
         let is_known = |path: &Vec<_>| {
             let mailbox = path.last().unwrap();
-            let has_left = requested.contains(mailbox) || (direct.contains(mailbox) && has_group(path));
+            let has_left = requested.contains(mailbox) && *mailbox >= OWN;
             difference != Difference::NoDirectory || (!has_left && later.contains(path))
         };
         paths.extend(copies.filter(is_known));

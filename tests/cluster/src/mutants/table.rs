@@ -68,8 +68,8 @@ const BUSY_LOOP: &str = "a task goes round without time passing";
 /// (`tests/sim/regressions.seeds`). M27 to M29 concern signatures and encryption, M30 to M32
 /// idempotency keys and events, M33 the return of redundancy, M34 to M36 the plan of a message,
 /// M37 to M39 who may do what, M40 the mail that we write, M41 decrypted mail, M42 and M43
-/// missing links, M44 tenants, and M45 damaged content.
-pub(super) const MUTANTS: [Mutant; 45] = [
+/// missing links, M44 tenants, M45 damaged content, and M46 to M49 required encryption.
+pub(super) const MUTANTS: [Mutant; 49] = [
     Mutant {
         name: "M1",
         breaks: "250 is said before the entry is committed",
@@ -250,7 +250,7 @@ pub(super) const MUTANTS: [Mutant; 45] = [
     },
     Mutant {
         name: "M29",
-        breaks: "required encryption leaves in clear",
+        breaks: "the table always answers \"in clear\"",
         caught_by: &[test(
             "relay_node",
             "protection::tests::no_spelling_of_sender_or_recipient_lets_required_mail_leave_in_clear",
@@ -364,5 +364,34 @@ pub(super) const MUTANTS: [Mutant; 45] = [
         name: "M45",
         breaks: "a body that does not match its checksum is delivered",
         caught_by: &[test("relay_node", "delivery::tests::content::a_flipped_bit_is_neither_delivered_nor_bounced")],
+    },
+    Mutant {
+        name: "M46",
+        breaks: "nothing checks that required encryption has happened",
+        caught_by: &[test("relay_node", "tests::required::only_ciphertext_and_the_stored_exceptions_pass_the_check")],
+    },
+    Mutant {
+        name: "M47",
+        breaks: "a certificate that only travels with a signature is learnt",
+        caught_by: &[test(
+            "sealane_content",
+            "tests::learnt::a_certificate_that_only_travels_with_a_signature_is_not_learnt",
+        )],
+    },
+    Mutant {
+        name: "M48",
+        breaks: "a reply to an earlier answer leaves in clear after a change of the policy",
+        caught_by: &[test(
+            "sealane_policy",
+            "protection::reply_address::tests::an_address_is_known_by_its_form_whatever_the_policy_has_become",
+        )],
+    },
+    Mutant {
+        name: "M49",
+        breaks: "any code makes a reply address",
+        caught_by: &[test(
+            "sealane_policy",
+            "protection::reply_address::tests::an_address_stands_for_one_recipient_towards_one_author",
+        )],
     },
 ];

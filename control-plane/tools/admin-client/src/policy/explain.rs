@@ -1,8 +1,9 @@
 //! Answers whether a message would be accepted and where it would go, from addresses as people
 //! type them.
-use sealane_policy::{Explanation, FieldError, Given, Listener, PolicySnapshot, Question, ReceivedMessage};
-use sealane_policy_check::PolicyKeys;
-use sealane_runtime::world::now_ms;
+use sealane_cluster_admin::Cluster;
+use sealane_policy::{Explanation, FieldError, Given, KeySources, Listener, PolicySnapshot, Question, ReceivedMessage};
+use sealane_policy_check::{LearntKeys, PolicyKeys};
+use sealane_runtime::{blocking, world::now_ms};
 use sealane_types::{DomainName, Mailbox, ReversePath};
 use sealane_wire::v1;
 use std::net::IpAddr;
@@ -39,9 +40,18 @@ pub enum ExplainError {
     Recipient(String),
 }
 
-/// Decides as a relay would that has this policy. It makes no DNS or directory look-ups.
-pub fn explain(policy: v1::PolicySet, inquiry: Inquiry) -> Result<Explanation, ExplainError> {
-    let snapshot = PolicySnapshot::new(policy.revision, policy.documents).map_err(ExplainError::Policy)?;
+/// Decides as a relay would that has this policy, and the learnt certificates of `cluster`. It makes no DNS or directory
+/// look-ups.
+///
+/// # Cancel safety
+/// Cancel safe: it only reads.
+pub async fn explain(
+    cluster: Option<&Cluster>,
+    policy: v1::PolicySet,
+    inquiry: Inquiry,
+) -> Result<Explanation, ExplainError> {
+    let snapshot = blocking::in_place(|| PolicySnapshot::new(policy.revision, policy.documents));
+    let snapshot = snapshot.map_err(ExplainError::Policy)?;
     let user = inquiry.user.as_deref();
     let (_, submitter) = snapshot.identify(inquiry.listener, user, inquiry.client);
     let domain = submitter.and_then(|name| snapshot.submitters().default_domain(name));
@@ -56,9 +66,21 @@ pub fn explain(policy: v1::PolicySet, inquiry: Inquiry) -> Result<Explanation, E
         user: inquiry.user,
         listener: inquiry.listener,
     };
-    let keys = PolicyKeys::at(now_ms() / 1000);
-    let given = Given { message: inquiry.message, keys: Some(&keys), ..Given::default() };
-    Ok(sealane_policy::explain_message(&snapshot, &question, &given))
+    let explain_with = |learnt: LearntKeys| {
+        let keys = PolicyKeys::at(now_ms() / 1000).with_learnt(learnt);
+        let given = Given { message: inquiry.message.clone(), keys: Some(&keys), ..Given::default() };
+        sealane_policy::explain_message(&snapshot, &question, &given)
+    };
+    let Some(cluster) = cluster.filter(|_| snapshot.protections().has_learning()) else {
+        return Ok(blocking::in_place(|| explain_with(LearntKeys::new())));
+    };
+    // A refusal names no mailboxes, and may be for the lack of the recipient's own key.
+    let deliveries = blocking::in_place(|| explain_with(LearntKeys::new())).deliveries;
+    let unknown = deliveries.iter().filter(|to| to.unknown_key.is_some_and(|sources| sources != KeySources::Published));
+    let mailboxes = unknown.flat_map(|to| Mailbox::parse(&to.mailbox)).chain([question.to.clone()]);
+    let addresses: Vec<_> = mailboxes.map(|mailbox| snapshot.domains().canonical(&mailbox).text()).collect();
+    let learnt = cluster.learnt_certificates(&addresses).await;
+    Ok(blocking::in_place(|| explain_with(learnt)))
 }
 
 /// Returns the sender and the recipient, completed with the submitter's default domain.

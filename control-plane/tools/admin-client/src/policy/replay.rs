@@ -14,8 +14,9 @@ use super::applied;
 use crate::Count;
 use sealane_cluster_admin::{CallError, Cluster};
 use sealane_policy::{FieldError, PolicySnapshot};
+use sealane_policy_check::{LearntKeys, PolicyKeys};
 use sealane_runtime::{blocking, world::now_ms};
-use sealane_wire::v1;
+use sealane_wire::v1::{self, document::Kind};
 
 /// How far back the sample reaches, in days.
 pub const DAYS: u64 = 7;
@@ -86,10 +87,13 @@ pub async fn replay(
     request: &v1::PolicyApplyRequest,
 ) -> Result<Replay, ReplayError> {
     let sample = Box::pin(sample::take(cluster, now_ms())).await?;
-    let replay = blocking::in_place(|| {
-        let after = applied(base.clone(), &request.documents, &request.remove);
-        compare(base, after, &sample.messages, now_ms() / 1000)
-    });
+    let after = blocking::in_place(|| applied(base.clone(), &request.documents, &request.remove));
+    let learns = |document: &v1::Document| matches!(&document.kind, Some(Kind::Protection(x)) if x.learning.is_some());
+    let mut learnt = LearntKeys::new();
+    if base.iter().chain(&after).any(learns) {
+        learnt = cluster.learnt_certificates(&sample.submitted_to()).await;
+    }
+    let replay = blocking::in_place(|| compare(base, after, &sample.messages, &learnt, now_ms() / 1000));
     Ok(Replay { missing_shards: sample.missing_shards.into_iter().collect(), ..replay? })
 }
 
@@ -97,13 +101,15 @@ fn compare(
     before: Vec<v1::Document>,
     after: Vec<v1::Document>,
     messages: &[v1::MessageSummary],
+    learnt: &LearntKeys,
     now: u64,
 ) -> Result<Replay, FieldError> {
     let changed = comparison::changed_parts(&before, &after);
     let with_fewer_logins = comparison::with_fewer_logins(&before, &after);
     let before = PolicySnapshot::new(0, before)?;
     let after = PolicySnapshot::new(0, after)?;
-    let mut comparison = comparison::Comparison::new([&before, &after], changed, with_fewer_logins, now);
+    let keys = std::array::from_fn(|_| PolicyKeys::at(now).with_learnt(learnt.clone()));
+    let mut comparison = comparison::Comparison::new([&before, &after], keys, changed, with_fewer_logins);
     let mails = messages.iter().flat_map(|message| mail::of(message, &before));
     mails.take(sample::MAX_RECIPIENTS).for_each(|mail| comparison.add(&mail));
     Ok(comparison.finish())

@@ -66,6 +66,14 @@ impl Keyring {
         })
     }
 
+    /// Whether [`Self::find`] could return the key with this fingerprint at `now`, for any of its owners.
+    pub fn is_usable(&self, fingerprint: &[u8], now: u64) -> bool {
+        let has_owner =
+            |key: &&Certificate| key.owners().iter().any(|owner| !owner.is_revoked && !owner.is_expired(now));
+        let mut usable = self.0.iter().filter(has_owner).filter_map(|key| RecipientKey::of(key, Some(now)));
+        usable.any(|key| key.fingerprint() == fingerprint)
+    }
+
     /// Whether there is a key for a mailbox, valid or not.
     pub fn names(&self, mailbox: &str) -> bool {
         self.of(mailbox, None).next().is_some()

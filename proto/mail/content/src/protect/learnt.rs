@@ -13,6 +13,7 @@ use crate::{
     smime::{Context, check_signer},
 };
 use rustls_pki_types::{CertificateRevocationListDer, pem::PemObject};
+use sealane_mutants::mutant;
 use std::sync::Arc;
 
 /// The maximum size of a certificate with those of its issuers below the root, in bytes.
@@ -43,6 +44,10 @@ pub fn learn(message: &[u8], trust: &Trust, now: u64) -> Option<(String, Certifi
     let signer =
         data.signers.iter().find(|signer| check_signer(&data, signer, content, context).result == Signed::Pass)?;
     let certificate = match signer.encryption_certificate(&data.certificates) {
+        _ if mutant!(LearnsAnyCertificate) => {
+            let is_valid = |der: &&[u8]| CertifiedPartner::new(&author, der, &data.certificates, trust, now).is_some();
+            data.certificates.iter().copied().find(is_valid)?
+        }
         Some(named) => named?,
         None => signer.certificate(&data.certificates)?,
     };

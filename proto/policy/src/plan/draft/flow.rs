@@ -81,6 +81,7 @@ impl Draft {
             let stored = envelope.plan.get_or_insert_default();
             stored.set_asked_encryption(stored.asked_encryption().max(plan.encryption));
             stored.asked_signature = plan.signs;
+            stored.checkable_signature = plan.signs.then(Default::default);
         }
         if let Some(sender) = &rewrite.sender {
             envelope.reverse_path.clone_from(sender);

@@ -101,6 +101,11 @@ impl Draft {
             policy.store_plan(&mail, &plan, &mut record);
             read(&mail, plan)
         });
+        // The request may come to matter later, for the members of a group or after the removal of a Domain.
+        if record.asked_encryption() == v1::AskedEncryption::Required && record.protecting_domain.is_empty() {
+            let rules = policy.protections_of(&mail, authors);
+            record.protecting_domain.extend(rules.first().map(|(rule, _)| rule.document().name.as_str()));
+        }
         record.limit_paths();
         envelope.plan = Some(record).filter(|record| **record != Default::default());
         result

@@ -8,8 +8,7 @@ use crate::{
     },
 };
 use sealane_content::{ContentFormat, Encrypted, Finding, Signed};
-use sealane_policy::PolicySnapshot;
-use sealane_types::Reply;
+use sealane_policy::{PolicySnapshot, decision::Formats};
 use sealane_wire::v1;
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -27,9 +26,8 @@ pub(super) struct Protection {
 #[derive(Debug, Default)]
 pub(super) struct Protected {
     pub(super) signed: Option<Vec<u8>>,
-    /// The finding that the relay will encrypt the message, if it does so in the same format for
-    /// all recipients.
-    pub(super) encrypted: Option<Finding>,
+    /// A finding for each format in which the relay will encrypt the message, if it does so for all recipients.
+    pub(super) encrypted: Vec<Finding>,
     pub(super) promises: Promises,
 }
 
@@ -37,6 +35,8 @@ pub(super) struct Protected {
 #[derive(Debug, Default)]
 pub(super) struct Promises {
     signature: BTreeSet<u32>,
+    /// The formats in which the author has keys for that signature.
+    author_formats: Formats,
     /// A Content rule has accepted the message for them because the relay will encrypt it.
     encryption: BTreeSet<u32>,
     /// They have a key for encryption that is required, other than a learnt one.
@@ -52,6 +52,10 @@ impl Promises {
             plan.link_lifetime_ms = 0;
         }
         plan.had_key = self.keys.into_iter().collect();
+        if !self.signature.is_empty() {
+            let Formats { smime: had_smime_key, openpgp: had_openpgp_key } = self.author_formats;
+            plan.checkable_signature = Some(v1::CheckableSignature { had_smime_key, had_openpgp_key });
+        }
         plan.signature_required = self.signature.into_iter().collect();
         plan.encryption_preferred.retain(|number| !self.encryption.contains(number));
         self.encryption.extend(&plan.encryption_required);
@@ -60,8 +64,7 @@ impl Promises {
 }
 
 fn refused(failure: ProtectionFailure) -> Refused {
-    let code = if failure.is_permanent { 550 } else { 451 };
-    Refused { reply: Reply::new(code, failure.status(), failure.text), why: Refusal::Content }
+    Refused { reply: failure.reply(), why: Refusal::Content }
 }
 
 impl Protection {
@@ -76,7 +79,7 @@ impl Protection {
     /// Looks up the recipients' keys. `has_rules` is true if Content rules apply to the message, in
     /// which case keys for optional encryption matter too.
     pub(super) async fn look_up(&mut self, policy: &PolicySnapshot, has_rules: bool) -> DiscoveredKeys {
-        let lookup = if has_rules { Lookup::All } else { Lookup::Required };
+        let lookup = if has_rules || self.copies.plan.is_signature_asked { Lookup::All } else { Lookup::Required };
         self.protector.look_up(policy, &mut self.messages, lookup).await
     }
 
@@ -95,7 +98,7 @@ impl Protection {
         // Recipients who will pick the message up need no key.
         let sent = |outbound: OutboundMessage| {
             let mut pickups = self.protector.pickups(policy, &outbound, discovered, now);
-            if facts.is_encrypted {
+            if facts.is_encrypted() {
                 pickups.clear();
             }
             out.promises.has_pickup |=
@@ -110,6 +113,7 @@ impl Protection {
         for (plan, outbound) in plans.iter().zip(&messages) {
             let signed = outbound.recipients.iter().filter(|_| plan.sign.is_some());
             out.promises.signature.extend(signed.map(|r| r.number));
+            out.promises.author_formats = plan.author_formats;
             out.promises.encryption.extend(&plan.encrypted_for_rules);
             if plan.encryption.is_some() && (outbound.requires_encryption() || !plan.encrypted_for_rules.is_empty()) {
                 let checked = outbound.recipients.iter().filter(|r| !r.relies_on_learning());
@@ -126,9 +130,8 @@ impl Protection {
             let signed = self.protector.signed(policy, first, message, now);
             out.signed = signed.map_err(refused)?;
         }
-        if plans.iter().all(|plan| encrypted(plan) == encrypted(first)) {
-            out.encrypted = encrypted(first).map(encrypted_by_relay);
-        }
+        let formats: Option<BTreeSet<_>> = plans.iter().map(encrypted).collect();
+        out.encrypted = formats.into_iter().flatten().map(encrypted_by_relay).collect();
         Ok(out)
     }
 }

@@ -1,7 +1,8 @@
 //! Explains each mail under two policies, and counts the differences. No I/O.
 use super::{Example, Group, Replay, Unknown, mail::Mail};
 use sealane_policy::{
-    Delivery, Explanation, Fact, Given, ListenerRole, PolicySnapshot, Source, document_key, explain_message,
+    Delivery, Explanation, Fact, Given, KeySources, Leaving, ListenerRole, PolicySnapshot, Source, document_key,
+    explain_message,
 };
 use sealane_policy_check::PolicyKeys;
 use sealane_wire::v1::{self, document::Kind};
@@ -99,11 +100,10 @@ pub(super) struct Comparison<'a> {
 impl<'a> Comparison<'a> {
     pub(super) fn new(
         policies: [&'a PolicySnapshot; 2],
+        keys: [PolicyKeys; 2],
         changed: BTreeSet<Source>,
         with_fewer_logins: BTreeSet<String>,
-        now: u64,
     ) -> Self {
-        let keys = [PolicyKeys::at(now), PolicyKeys::at(now)];
         Self {
             policies,
             keys,
@@ -174,6 +174,10 @@ impl<'a> Comparison<'a> {
             for old in &before.deliveries {
                 if let Some(new) = by_mailbox.get(&old.mailbox) {
                     pairs.extend(of_delivery(old).into_iter().zip(of_delivery(new)));
+                    // A change of what is owed says more than its consequences.
+                    if owed_encryption(old) == owed_encryption(new) {
+                        pairs.push((of_keys(old), of_keys(new)));
+                    }
                 }
             }
             let old = of_parts(before);
@@ -265,23 +269,46 @@ fn of_parts(explanation: &Explanation) -> BTreeMap<String, Source> {
     all.into_iter().collect()
 }
 
-fn of_delivery(delivery: &Delivery) -> [Aspect; 7] {
-    let protection = delivery.protection.as_ref();
-    let protecting =
-        Source { document: protection.map(|owed| owed.document.clone()).unwrap_or_default(), field: "".into() };
-    let encryption = match protection.map(|owed| owed.encryption) {
+fn protecting(delivery: &Delivery) -> Source {
+    let document = delivery.protection.as_ref().map(|owed| owed.document.clone());
+    Source { document: document.unwrap_or_default(), field: "".into() }
+}
+
+fn owed_encryption(delivery: &Delivery) -> &'static str {
+    match delivery.protection.as_ref().map(|owed| owed.encryption) {
         Some("required") if delivery.pickup.is_some() => "encrypted or picked up",
         Some("required") => "encrypted",
         Some("preferred") => "encrypted if possible",
         _ => "in clear",
-    };
+    }
+}
+
+/// Returns what the keys make of the encryption that a delivery is owed.
+fn of_keys(delivery: &Delivery) -> Aspect {
+    let leaving = delivery.leaves.unwrap_or(Leaving::InClear);
+    let mut text = match delivery.unknown_key.filter(|_| leaving == Leaving::Unknown) {
+        Some(KeySources::Learnt) => "encrypted if a certificate was learnt",
+        Some(KeySources::Published) => "encrypted if a key is published",
+        Some(KeySources::Both) => "encrypted if a key was learnt or is published",
+        None => leaving.words(),
+    }
+    .to_owned();
+    let choices = Vec::from_iter(delivery.format_choices.iter().map(|choice| choice.title()));
+    if matches!(leaving, Leaving::Encrypted | Leaving::Unknown) && !choices.is_empty() {
+        text = format!("{text}, with {}", choices.join(", "));
+    }
+    (text, protecting(delivery))
+}
+
+fn of_delivery(delivery: &Delivery) -> [Aspect; 7] {
+    let protection = delivery.protection.as_ref();
     let signature = if protection.is_some_and(|owed| owed.signature) { "signed" } else { "not signed" };
     let hops: Vec<&str> = delivery.next_hops.iter().map(|hop| hop.address.as_deref().unwrap_or("MX")).collect();
     let rate = delivery.messages_per_minute.map(|n| format!(", {n} a minute")).unwrap_or_default();
     let sender = if delivery.srs_domain.is_some() { "SRS sender" } else { "own sender" };
     [
-        (encryption.to_owned(), protecting.clone()),
-        (signature.to_owned(), protecting),
+        (owed_encryption(delivery).to_owned(), protecting(delivery)),
+        (signature.to_owned(), protecting(delivery)),
         (format!("via {}", hops.join(", ")), delivery.route.clone()),
         (format!("TLS {}", delivery.tls_level), delivery.tls.clone()),
         (format!("{} connections{rate}", delivery.connections), delivery.limits.clone()),

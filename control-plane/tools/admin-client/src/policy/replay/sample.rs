@@ -1,6 +1,7 @@
 //! Fetches a sample of recent mail that is bounded in size and time.
 use super::DAYS;
 use sealane_cluster_admin::{CallError, Cluster, MAX_MESSAGES_PER_PAGE};
+use sealane_policy::user_key_name;
 use sealane_types::DAY_MS;
 use sealane_wire::v1;
 use std::{
@@ -18,6 +19,16 @@ const DEADLINE: Duration = Duration::from_secs(6);
 pub(super) struct Sample {
     pub(super) messages: Vec<v1::MessageSummary>,
     pub(super) missing_shards: BTreeSet<u32>,
+}
+
+impl Sample {
+    /// Returns the canonical addresses of the recipients of submissions, up to [`MAX_RECIPIENTS`].
+    pub(super) fn submitted_to(&self) -> Vec<String> {
+        let submissions = self.messages.iter().filter(|message| !message.submitter.is_empty());
+        let recipients = submissions.flat_map(|message| &message.recipients);
+        let addresses: BTreeSet<_> = recipients.filter_map(|to| user_key_name(&to.mailbox)).collect();
+        addresses.into_iter().take(MAX_RECIPIENTS).collect()
+    }
 }
 
 /// Takes a page of each day in turn, so that one busy hour does not fill the sample.

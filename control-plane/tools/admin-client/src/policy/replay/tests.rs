@@ -30,7 +30,7 @@ fn replayed(before: &str, after: &str) -> Vec<String> {
         message("", "y@other.example", &sales),
         message("app", "ann@law.example", &[("clerk@court.example", "")]),
     ];
-    let replay = compare(documents(before), documents(after), &messages, 0).unwrap();
+    let replay = compare(documents(before), documents(after), &messages, &LearntKeys::new(), 0).unwrap();
     assert_eq!(replay.recipients, 4);
     assert_eq!(replay.changed == 0, replay.groups.is_empty());
     let groups =
@@ -70,8 +70,41 @@ fn mail_counts_apart_only_if_the_effect_of_the_change_depends_on_what_the_histor
 /// Returns how many recipients of one message are treated differently, and how many are undetermined.
 fn counts(before: &str, after: &str, message: v1::MessageSummary) -> (u64, u64) {
     let documents = |yaml: &str| sealane_policy::parse_with_passwords(yaml, "t").unwrap().0;
-    let replay = compare(documents(before), documents(after), &[message], 0).unwrap();
+    let replay = compare(documents(before), documents(after), &[message], &LearntKeys::new(), 0).unwrap();
     (replay.changed, replay.undetermined)
+}
+
+#[test]
+fn dropping_a_key_or_the_learning_of_keys_is_a_change() {
+    let root = include_str!("../../../../../../proto/mail/content/src/tests/gpgsm/root.pem");
+    let key = include_str!("../../../../../../proto/mail/content/src/tests/openpgp/clerk.asc");
+    let given = format!("openpgpKeys: {key:?}");
+    let learn = format!("learn: {{ rootsPem: {root:?} }}");
+    let with = |fields: &str| {
+        let yaml = format!("{SITE}kind: Protection\nname: law.example\nencrypt: {{ prefer: '*', {fields} }}");
+        sealane_policy::parse_with_passwords(yaml, "t").unwrap().0
+    };
+    let mail = [message("app", "ann@law.example", &[("clerk@law.example", ""), ("pat@far.example", "")])];
+    let nothing_learnt = LearntKeys::from([("pat@far.example".to_owned(), Vec::new())]);
+    for (before, after, learnt, expected) in [
+        (&*given, "", &nothing_learnt, &["encrypted -> encrypted if a key is published"][..]),
+        (
+            &learn,
+            "",
+            &LearntKeys::new(),
+            &["encrypted if a key was learnt or is published -> encrypted if a key is published"],
+        ),
+        (&learn, "", &nothing_learnt, &[]),
+        (
+            &format!("hideSubject: clerk@law.example, {given}"),
+            &given,
+            &nothing_learnt,
+            &["encrypted, with a hidden subject -> encrypted"],
+        ),
+    ] {
+        let replay = compare(with(before), with(after), &mail, learnt, now_ms() / 1000).unwrap();
+        assert_eq!(Vec::from_iter(replay.groups.iter().map(|g| format!("{} -> {}", g.before, g.after))), expected);
+    }
 }
 
 fn incoming(checks: &[(&str, &str)], access_rules: &[&str]) -> v1::MessageSummary {

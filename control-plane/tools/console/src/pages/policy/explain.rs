@@ -7,8 +7,7 @@ use crate::{
 use askama::Template;
 use axum::response::Response;
 use sealane_admin_client::policy::explain::{Inquiry, explain};
-use sealane_cluster_admin::access::Ability;
-use sealane_runtime::blocking;
+use sealane_cluster_admin::{Cluster, access::Ability};
 use sealane_wire::v1;
 use serde::Deserialize;
 use std::{collections::BTreeSet, net::IpAddr};
@@ -50,12 +49,16 @@ pub(super) async fn show(visit: Visit, Query(question): Query<Question>) -> Resu
         None
     } else {
         let policy = current(&visit).await?;
-        Some(blocking::in_place(|| evaluate(policy, &question)))
+        Some(evaluate(Some(&visit.cluster), policy, &question).await)
     };
     Ok(visit.page("Where would this mail go?", &ExplainPage { question, answer }))
 }
 
-pub(super) fn evaluate(policy: v1::PolicySet, question: &Question) -> Result<Outcome, String> {
+pub(super) async fn evaluate(
+    cluster: Option<&Cluster>,
+    policy: v1::PolicySet,
+    question: &Question,
+) -> Result<Outcome, String> {
     let client = (!question.client.is_empty()).then(|| question.client.parse::<IpAddr>());
     let advice = "the client: write an IP address, such as 192.0.2.1";
     let inquiry = Inquiry {
@@ -65,7 +68,7 @@ pub(super) fn evaluate(policy: v1::PolicySet, question: &Question) -> Result<Out
         client: client.transpose().map_err(|_| advice.to_owned())?,
         ..Inquiry::default()
     };
-    let explanation = explain(policy, inquiry).map_err(|error| error.to_string())?;
+    let explanation = explain(cluster, policy, inquiry).await.map_err(|error| error.to_string())?;
     let decided_by = &explanation.decided_by;
     let (tone, verdict, reason) = match &explanation.refused {
         Some(reply) => (Tone::Bad, "Refused", format!("{reply} ({decided_by})")),

@@ -150,12 +150,12 @@ fn a_rollback_is_offered_to_administrators_for_earlier_revisions_that_are_kept()
     assert!(!HistoryPage::new(&reply, 0, false).to_string().contains("rollback"));
 }
 
-#[test]
-fn an_explanation_gives_the_verdict_or_names_the_wrong_field() {
-    let verdict = |client: &str| {
+#[tokio::test]
+async fn an_explanation_gives_the_verdict_or_names_the_wrong_field() {
+    let verdict = async |client: &str| {
         let question = Question { to: "<bob@b.example>".to_owned(), client: client.to_owned(), ..Question::default() };
-        evaluate(v1::PolicySet::default(), &question).map(|outcome| outcome.verdict)
+        evaluate(None, v1::PolicySet::default(), &question).await.map(|outcome| outcome.verdict)
     };
-    assert_eq!(verdict("192.0.2.1"), Ok("Refused"));
-    assert!(verdict("mx.example").unwrap_err().starts_with("the client"));
+    assert_eq!(verdict("192.0.2.1").await, Ok("Refused"));
+    assert!(verdict("mx.example").await.unwrap_err().starts_with("the client"));
 }

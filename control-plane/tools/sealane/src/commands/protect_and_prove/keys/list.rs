@@ -9,8 +9,9 @@ use data_encoding::HEXLOWER;
 use sealane_admin_client::policy;
 use sealane_cluster_admin::{Cluster, NODE_TIMEOUT};
 use sealane_content::{Keyring, SigningCertificate};
-use sealane_policy::{document_key, user_key_name};
-use sealane_types::displayable;
+use sealane_policy::{KeyLookup, PolicySnapshot, ProtectionRule, document_key, user_key_name};
+use sealane_policy_check::PolicyKeys;
+use sealane_types::{DomainName, displayable};
 use sealane_wire::v1::{
     self, document::Kind, evidence_client::EvidenceClient, learnt_key::State, relay_health_client::RelayHealthClient,
 };
@@ -20,6 +21,8 @@ use std::collections::BTreeMap;
 
 /// The digits of a fingerprint that the table shows.
 const SHOWN_DIGITS: usize = 16;
+/// The number of learnt certificates that are in memory at once.
+const LEARNT_AT_ONCE: usize = 2000;
 
 #[derive(ValueEnum, Serialize, Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 #[serde(rename_all = "lowercase")]
@@ -102,9 +105,12 @@ fn of_document(document: &v1::Document, revoked: &Revoked) -> Vec<Row> {
                     row
                 });
             }
-            for (owner, fingerprint, ends) in Keyring::read(x.recipient_keys.as_bytes()).unwrap_or_default().list() {
+            let keyring = Keyring::read(x.recipient_keys.as_bytes()).unwrap_or_default();
+            for (owner, fingerprint, ends) in keyring.list() {
                 let row = Row::new(KeyKind::Partner, &owner, &origin, "OpenPGP encrypt", HEXLOWER.encode(&fingerprint));
-                rows.push(row.until(ends.map(|seconds| seconds.saturating_mul(1000))));
+                // A key that is not usable for another reason than its age is revoked.
+                let state = if keyring.is_usable(&fingerprint, now_ms() / 1000) { "valid" } else { "revoked" };
+                rows.push(Row { state, ..row }.until(ends.map(|seconds| seconds.saturating_mul(1000))));
             }
         }
         Some(Kind::DkimKey(x)) => rows.extend(x.keys.iter().map(|key| Row {
@@ -123,8 +129,7 @@ fn of_document(document: &v1::Document, revoked: &Revoked) -> Vec<Row> {
 /// The partners' certificates that a CRL of the policy lists, each as its document's name and its fingerprint.
 type Revoked = std::collections::BTreeSet<(String, Vec<u8>)>;
 
-fn revoked(set: &v1::PolicySet) -> anyhow::Result<Revoked> {
-    let policy = sealane_policy::PolicySnapshot::from_wire(set)?;
+fn revoked(policy: &PolicySnapshot) -> Revoked {
     let mut all = Revoked::new();
     for rule in policy.protections().iter() {
         let x = rule.document();
@@ -133,18 +138,36 @@ fn revoked(set: &v1::PolicySet) -> anyhow::Result<Revoked> {
         certificates.revoke(&trust.with_revocations(x.revocations_pem.as_bytes()).unwrap_or_default());
         all.extend(certificates.revoked().map(|fingerprint| (x.name.clone(), fingerprint)));
     }
-    Ok(all)
+    all
 }
 
-fn of_learnt(key: &v1::LearntKey) -> Row {
+/// `is_trusted` is false if the policy no longer lets a relay use the certificate.
+fn of_learnt(key: &v1::LearntKey, is_trusted: bool) -> Row {
     let origin = format!("learnt for {}", key.domain);
-    let row = Row::new(KeyKind::Partner, &key.address, &origin, "S/MIME encrypt", HEXLOWER.encode(&key.fingerprint))
-        .until(Some(key.not_after_ms));
+    let row = Row::new(KeyKind::Partner, &key.address, &origin, "S/MIME encrypt", HEXLOWER.encode(&key.fingerprint));
+    let row = Row { state: if is_trusted { "valid" } else { "not trusted" }, ..row }.until(Some(key.not_after_ms));
     match key.state() {
         State::Usable => row,
         State::Revoked => Row { state: "revoked", ..row },
         State::Blocked => Row { state: "blocked", ..row },
     }
+}
+
+/// Returns the learnt certificates of an address, or of all if that is empty, as a relay would judge them now.
+async fn all_learnt(cluster: &Cluster, policy: &PolicySnapshot, address: &str) -> anyhow::Result<Vec<Row>> {
+    let mut rows = Vec::new();
+    for listed in cluster.learnt_keys(address).await.map_err(call_error)?.chunks(LEARNT_AT_ONCE) {
+        let addresses: Vec<_> = listed.iter().map(|key| key.address.clone()).collect();
+        let certificates = cluster.learnt_certificates(&addresses).await;
+        let keys = PolicyKeys::at(now_ms() / 1000).with_learnt(certificates);
+        for key in listed {
+            let rule = DomainName::parse(&key.domain).ok().and_then(|domain| policy.protections().of(&domain));
+            let learning = rule.map(ProtectionRule::document).filter(|document| document.learning.is_some());
+            let is_trusted = learning.is_some_and(|document| keys.has_learnt(document, &key.address) != Some(false));
+            rows.push(of_learnt(key, is_trusted));
+        }
+    }
+    Ok(rows)
 }
 
 async fn of_traces(cluster: &Cluster) -> anyhow::Result<Vec<Row>> {
@@ -192,11 +215,11 @@ pub(super) async fn run(
     let address = owner.and_then(user_key_name);
     let is_wanted = |this| kind.is_none_or(|wanted| wanted == this);
     let set = policy::current(&cluster).await.map_err(call_error)?;
-    let revoked = revoked(&set)?;
+    let policy = PolicySnapshot::from_wire(&set)?;
+    let revoked = revoked(&policy);
     let mut rows: Vec<Row> = set.documents.iter().flat_map(|document| of_document(document, &revoked)).collect();
     if is_wanted(KeyKind::Partner) {
-        let learnt = cluster.learnt_keys(address.as_deref().unwrap_or_default()).await;
-        rows.extend(learnt.map_err(call_error)?.iter().map(of_learnt));
+        rows.extend(Box::pin(all_learnt(&cluster, &policy, address.as_deref().unwrap_or_default())).await?);
     }
     if is_wanted(KeyKind::Trace) {
         rows.extend(of_traces(&cluster).await?);

@@ -141,7 +141,8 @@ pub(super) async fn run(args: ExplainArgs, connection: &Connection, output: Outp
         listener,
         message,
     };
-    let answer = explain(set, inquiry).map_err(explain_error)?;
+    let cluster = if connection.control.is_empty() { None } else { connection.cluster().await.ok() };
+    let answer = explain(cluster.as_ref(), set, inquiry).await.map_err(explain_error)?;
     let mut value = serde_json::to_value(&answer)?;
     value["policy"] = name.as_str().into();
     print(output, &value, || format!("policy     {name}\n{answer}"));
