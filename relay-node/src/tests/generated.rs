@@ -4,6 +4,7 @@
 //! `SEALANE_SEEDS` chooses the cases, as in `SEALANE_SEEDS=17..18`. `make promises` runs 200,000.
 mod actions;
 mod record;
+mod settings;
 
 use super::{
     model::{ADDRESSES, ANN, Address, Addresses, GROUPS, Letter, OWN, Rules, USERS, domain, text},
