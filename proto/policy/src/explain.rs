@@ -296,7 +296,7 @@ fn rehearse(
     let new_author = rewrite.author.and_then(|address| Mailbox::parse(&address).ok());
     let author = new_author.as_ref().or(question.author.as_ref());
     let authors = [author, question.author.as_ref()].map(protection::domains_of).concat();
-    draft.check_requests(policy, &authors, &envelope).map_err(|reply| {
+    draft.check_requests(policy, &authors, &envelope, true).map_err(|reply| {
         let protects = |action| matches!(action, Action::Encrypt(_) | Action::Sign);
         let asking = matches.iter().find(|found| found.rule.actions().any(protects));
         Refusal::new(&reply, asking.map(|found| Source::of_rule("Flow", found.rule.key())).unwrap_or_default())

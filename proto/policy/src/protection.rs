@@ -22,7 +22,7 @@ use crate::{
 };
 use sealane_records::v1::{AskedEncryption, Learning, ProtectionDocument};
 use sealane_types::{DAY_MS, DomainName, HOUR_MS};
-use std::ops::RangeInclusive;
+use std::{collections::BTreeSet, ops::RangeInclusive};
 
 const CERTIFICATE: &str = "-----BEGIN CERTIFICATE-----";
 /// How long a link for pick-up may last, in milliseconds.
@@ -147,7 +147,8 @@ pub struct ProtectionRule {
     /// The recipients of each [`FormatChoice`], in its order.
     formats: [AddressPatterns; 4],
     lacks_private_keys: bool,
-    is_implicit: bool,
+    /// The names of the domain's UserKey documents if it has no Protection document, and otherwise empty.
+    only_users: BTreeSet<String>,
 }
 
 /// A departure from the format that every mail program reads.
@@ -206,14 +207,19 @@ impl ProtectionRule {
                 .map(|patterns| AddressPatterns::restricting(patterns)),
             lacks_private_keys: smime_entries(&document).any(|entry| entry.key.key_pem.is_empty())
                 || document.openpgp.as_ref().is_some_and(|own| own.key.is_empty()),
-            is_implicit: false,
+            only_users: BTreeSet::new(),
             document,
         }
     }
 
     /// Whether the domain has no Protection document, but only UserKey documents.
     pub(crate) fn is_implicit(&self) -> bool {
-        self.is_implicit
+        !self.only_users.is_empty()
+    }
+
+    /// Whether it may sign for `author`. One that is implicit concerns nobody but its users.
+    pub(crate) fn may_sign_for(&self, author: &CanonicalAddress) -> bool {
+        !self.is_implicit() || author.names().any(|name| self.only_users.contains(&name))
     }
 
     /// Whether the domain or one of its users has a key that signs.

@@ -53,7 +53,8 @@ pub(super) fn rewrite(
     let target = matches.iter().rev().find_map(|found| found.rule.new_author());
     let author = question.author.as_ref();
     let rewrite = target.map(|target| draft.rewrite(policy, target, author)).unwrap_or_default();
-    let is_withheld = rewrite.address().is_some_and(|new| draft.would_lose_protection(policy, domains_of(author), new));
+    let is_withheld =
+        rewrite.address().is_some_and(|new| draft.would_lose_protection(policy, author, domains_of(author), new));
     (!is_withheld).then_some(rewrite)
 }
 

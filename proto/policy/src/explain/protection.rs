@@ -58,6 +58,9 @@ pub(super) struct Applied {
 /// What the decision gives one recipient. It has no treatment if it picks the message up.
 type Outcome = Result<Option<Treatment>, Failure>;
 
+/// The outcomes with the indexes of their recipients, in the order in which a relay decides them.
+type Outcomes = Vec<(usize, Outcome)>;
+
 /// A failure, with the index of the recipient who is owed the most of those whom it stops.
 type Failure = (ProtectionFailure, usize);
 
@@ -131,8 +134,8 @@ fn describe(
         let to = &mail.recipients[r.index];
         Some((to.mailbox.domain(), r.is_shown, flow.route_of(to.number).map(|route| &route.rule)))
     };
-    let outcomes = hoped.outcomes(at_delivery).into_values().zip(feared.outcomes(at_delivery).into_values());
-    for (reader, (best, worst)) in hoped.readers.iter().zip(outcomes) {
+    let [best, worst] = [&hoped, &feared].map(|one| BTreeMap::from_iter(one.outcomes(at_delivery)).into_values());
+    for (reader, (best, worst)) in hoped.readers.iter().zip(best.zip(worst)) {
         let delivery = &mut out.deliveries[mail.recipients[reader.index].number as usize];
         let document = hoped.document(reader);
         let encryption = match reader.encryption() {
@@ -179,9 +182,9 @@ fn leaving(outcome: &Outcome) -> Leaving {
 }
 
 /// Judges the outcomes with all unknown keys, and with none of them.
-fn accept(both: [(&Rehearsal<'_>, BTreeMap<usize, Outcome>); 2], out: &mut Explanation) -> Result<Applied, Refusal> {
+fn accept(both: [(&Rehearsal<'_>, Outcomes); 2], out: &mut Explanation) -> Result<Applied, Refusal> {
     let [(hoped, best), (feared, worst)] = &both;
-    let failure = |all: &BTreeMap<usize, Outcome>| all.values().find_map(|outcome| outcome.clone().err());
+    let failure = |all: &Outcomes| all.iter().find_map(|(_, outcome)| outcome.clone().err());
     if let Some(failure) = failure(best) {
         return Err(hoped.refusal(failure));
     }
@@ -193,11 +196,12 @@ fn accept(both: [(&Rehearsal<'_>, BTreeMap<usize, Outcome>); 2], out: &mut Expla
             return Err(feared.refusal(failure));
         }
     }
-    let is_encrypted = |all: &BTreeMap<usize, Outcome>| {
-        let mut sent = all.values().map(leaving).filter(|leaving| *leaving != Leaving::PickedUp).peekable();
+    let is_encrypted = |all: &Outcomes| {
+        let mut sent =
+            all.iter().map(|(_, outcome)| leaving(outcome)).filter(|leaving| *leaving != Leaving::PickedUp).peekable();
         sent.peek().is_some() && sent.all(|leaving| leaving == Leaving::Encrypted)
     };
-    let mut signatures = best.values().flatten().flatten().map(|treatment| treatment.signature);
+    let mut signatures = best.iter().flat_map(|(_, outcome)| outcome).flatten().map(|treatment| treatment.signature);
     let first = signatures.next();
     Ok(Applied {
         is_signed: first.is_some_and(|first| first.is_ok() && signatures.all(|other| other == first)),
@@ -206,13 +210,13 @@ fn accept(both: [(&Rehearsal<'_>, BTreeMap<usize, Outcome>); 2], out: &mut Expla
 }
 
 impl Rehearsal<'_> {
-    /// Decides for each group of recipients that `group` makes, and returns the outcomes by the recipients' indexes.
-    fn outcomes<K: Ord>(&self, group: impl Fn(&Reader<'_>) -> Option<K>) -> BTreeMap<usize, Outcome> {
+    /// Decides for each group of recipients that `group` makes.
+    fn outcomes<K: Ord>(&self, group: impl Fn(&Reader<'_>) -> Option<K>) -> Outcomes {
         let mut groups = BTreeMap::<_, Vec<_>>::new();
         for (key, reader) in self.readers.iter().filter_map(|reader| Some((group(reader)?, reader))) {
             groups.entry(key).or_default().push(reader);
         }
-        let mut outcomes = BTreeMap::new();
+        let mut outcomes = Vec::new();
         for part in groups.values().flat_map(|readers| self.message.parts(readers)) {
             let (pickups, sent) = self.message.pickups(&part);
             outcomes.extend(pickups.iter().map(|reader| (reader.index, Ok(None))));

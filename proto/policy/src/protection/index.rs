@@ -27,9 +27,12 @@ impl Protections {
         users: impl IntoIterator<Item = v1::UserKeyDocument>,
         contents: &ContentRules,
     ) -> Self {
-        let written: BTreeSet<_> = documents.keys().cloned().collect();
+        let mut implicit = BTreeMap::<_, BTreeSet<_>>::new();
         for user in users {
             let name = sealane_records::domain_of(&user.name);
+            if implicit.contains_key(&name) || !documents.contains_key(&name) {
+                implicit.entry(name.clone()).or_default().insert(user.name);
+            }
             let document =
                 documents.entry(name.clone()).or_insert_with(|| v1::ProtectionDocument { name, ..Default::default() });
             document.smime_users.extend(user.smime);
@@ -44,13 +47,13 @@ impl Protections {
             if !document.recipients_pem.is_empty() || document.learning.is_some() {
                 document.revocations_pem.extend(lists.iter().flat_map(|list| ["\n", list.as_str()]));
             }
-            let is_implicit = !written.contains(&document.name);
-            all.add(document, is_implicit);
+            let only_users = implicit.remove(&document.name).unwrap_or_default();
+            all.add(document, only_users);
         }
         all
     }
 
-    fn add(&mut self, document: v1::ProtectionDocument, is_implicit: bool) {
+    fn add(&mut self, document: v1::ProtectionDocument, only_users: BTreeSet<String>) {
         if let Some(answers) = &document.answers {
             self.reply_domains.extend([document.name.clone(), answers.domain.clone()]);
         }
@@ -59,7 +62,7 @@ impl Protections {
         self.has_pickup |= document.pickup;
         self.has_learning |= document.learning.is_some();
         self.requires_encryption |= !document.require.is_empty();
-        self.rules.insert(document.name.clone(), ProtectionRule { is_implicit, ..ProtectionRule::new(document) });
+        self.rules.insert(document.name.clone(), ProtectionRule { only_users, ..ProtectionRule::new(document) });
     }
 
     /// Returns the Protection rule for mail submitted by senders of this domain.

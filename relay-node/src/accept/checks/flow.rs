@@ -208,7 +208,7 @@ impl Run {
         if let Some(target) = edits.author() {
             let old = blocking::if_large(staged.len(), || author::of(staged));
             let rewrite = cx.envelope.draft.rewrite(&cx.envelope.policy, target, old.as_ref());
-            let leaves_protection = |new| content::would_lose_protection(cx, staged, new);
+            let leaves_protection = |new| content::would_lose_protection(cx, staged, old.as_ref(), new);
             if signature != DemandedSignature::None || rewrite.address().is_some_and(leaves_protection) {
                 self.withheld.push(Action::RewriteFrom(target).name())
             } else {

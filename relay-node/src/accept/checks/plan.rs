@@ -67,7 +67,7 @@ impl Check for Planning {
         let work = envelope.draft.recipients().len() * RECIPIENT_BYTES;
         // A copy or a new sender can add to the plan too.
         let may_be_rewritten = envelope.draft.may_be_protected(&envelope.policy) && envelope.policy.has_flow_rules();
-        if blocking::if_large(work, || envelope.draft.is_protected(&envelope.policy, &[])) {
+        if blocking::if_large(work, || envelope.draft.is_protected(&envelope.policy)) {
             Needs::WholeBody
         } else if depends_on_authors(cx) || may_be_rewritten {
             // Without the body the plan is stored all the same, and a missing key causes a bounce.
@@ -88,7 +88,7 @@ impl Check for Planning {
         let envelope = &mut message.envelope;
         let draft = &cx.envelope.draft;
         let authors = &self.authors;
-        let checked = draft.check_requests(policy, authors, envelope);
+        let checked = draft.check_requests(policy, authors, envelope, message.staged.is_some());
         checked.map_err(|reply| Refused { reply, why: Refusal::Content })?;
         let work = |envelope: &v1::Envelope| {
             if draft.may_be_protected(policy) { envelope.recipients.len() * RECIPIENT_BYTES } else { 0 }

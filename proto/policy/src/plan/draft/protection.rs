@@ -10,20 +10,36 @@ use std::{iter, slice};
 
 impl Draft {
     /// Whether the relay signs or encrypts the message, before any Flow rule has acted on it.
-    pub fn is_protected(&self, policy: &PolicySnapshot, authors: &[DomainName]) -> bool {
-        self.may_be_protected(policy) && {
-            let envelope = self.to_envelope(policy);
-            policy.plan_protection(&self.mail(&self.sender, authors, &envelope)).is_some()
-        }
+    pub fn is_protected(&self, policy: &PolicySnapshot) -> bool {
+        self.plan_before_flow(policy, &[]).is_some()
     }
 
-    /// Whether the relay protects the message, but might not if a rule made `new` its sender and author.
-    pub fn would_lose_protection(&self, policy: &PolicySnapshot, mut authors: Vec<DomainName>, new: &str) -> bool {
+    fn plan_before_flow(&self, policy: &PolicySnapshot, authors: &[DomainName]) -> Option<ProtectionPlan> {
+        let envelope = self.may_be_protected(policy).then(|| self.to_envelope(policy))?;
+        policy.plan_protection(&self.mail(&self.sender, authors, &envelope))
+    }
+
+    /// Whether the relay protects the message, but might not if a rule made `new` its sender and author. `author` is
+    /// the address in the From field, if that has exactly one.
+    pub fn would_lose_protection(
+        &self,
+        policy: &PolicySnapshot,
+        author: Option<&Mailbox>,
+        mut authors: Vec<DomainName>,
+        new: &str,
+    ) -> bool {
         let new = Mailbox::parse(new).ok();
         let is_other = |old: &DomainName| Some(old) != new.as_ref().and_then(Mailbox::domain);
         let sender = self.sender.mailbox().and_then(Mailbox::domain);
         authors.retain(|author| is_other(author) && policy.requires_encryption_of(author));
-        (sender.is_some_and(is_other) || !authors.is_empty()) && self.is_protected(policy, &authors)
+        let author = author.or(self.sender.mailbox()).map(|author| policy.domains().canonical(author));
+        let protects = |plan: ProtectionPlan| {
+            let mut signers = plan.signers.iter().filter_map(|name| policy.protections().of(name));
+            plan.owed.iter().any(|owed| owed.encryption != Encryption::Never)
+                || signers.any(|rule| author.as_ref().is_none_or(|author| rule.may_sign_for(author)))
+        };
+        (sender.is_some_and(is_other) || !authors.is_empty())
+            && self.plan_before_flow(policy, &authors).is_some_and(protects)
     }
 
     /// Whether any recipient would be owed more encryption if the message had these `further` authors.
@@ -45,11 +61,13 @@ impl Draft {
     }
 
     /// Refuses a message that has to be encrypted or signed on request, if no Protection document can do that.
+    /// If the content `is_at_hand`, the decision on its signature follows, which also accepts its author's own.
     pub fn check_requests(
         &self,
         policy: &PolicySnapshot,
         authors: &[DomainName],
         envelope: &v1::Envelope,
+        is_at_hand: bool,
     ) -> Result<(), Reply> {
         let is_required = |plan: &v1::DeliveryPlan| plan.asked_encryption() == v1::AskedEncryption::Required;
         let Some(plan) = envelope.plan.as_deref().filter(|plan| is_required(plan) || plan.asked_signature) else {
@@ -59,7 +77,7 @@ impl Draft {
         let rules = policy.protections_of(&self.mail(&sender, authors, envelope), authors);
         let text = if is_required(plan) && rules.is_empty() {
             "The message has to be encrypted, and its sender's domain has no Protection document"
-        } else if plan.asked_signature && !rules.iter().any(|(rule, _)| rule.signs()) {
+        } else if plan.asked_signature && !rules.iter().any(|(rule, _)| is_at_hand || rule.signs()) {
             "The message has to be signed, and its sender's domain has no key for that"
         } else {
             return Ok(());

@@ -6,6 +6,7 @@ use crate::accept::{
 use bytes::Bytes;
 use sealane_content::Signed;
 use sealane_runtime::{blocking, world};
+use sealane_types::Mailbox;
 use sealane_wire::v1::content_document::Otherwise;
 
 /// How far a valid signature that a Content rule demands depends on the header.
@@ -59,9 +60,14 @@ pub(in crate::accept::checks) async fn demanded_signature(
 
 /// Whether the relay protects the message that begins with `staged`, but might not if it came from
 /// `sender`. The domains of the envelope sender and of the From field choose the Protection documents.
-pub(in crate::accept::checks) fn would_lose_protection(cx: Context<'_>, staged: &[u8], sender: &str) -> bool {
+pub(in crate::accept::checks) fn would_lose_protection(
+    cx: Context<'_>,
+    staged: &[u8],
+    author: Option<&Mailbox>,
+    sender: &str,
+) -> bool {
     let draft = &cx.envelope.draft;
     let policy = &cx.envelope.policy;
     let authors = || blocking::if_large(staged.len(), || author_domains(staged)).unwrap_or_default();
-    draft.may_be_protected(policy) && draft.would_lose_protection(policy, authors(), sender)
+    draft.may_be_protected(policy) && draft.would_lose_protection(policy, author, authors(), sender)
 }
