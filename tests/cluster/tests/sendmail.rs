@@ -165,7 +165,8 @@ async fn sendmail_keeps_mail_while_the_relay_is_down_and_submits_it_once() -> Re
 async fn sendmail_keeps_mail_as_refused_whose_repair_would_lose_a_hold_or_reveal_bcc() -> Result<()> {
     let machine = Machine::start().await?;
     let submitter = fs::read_to_string(machine.folder.join("etc/sealane/sendmail-submitter.yaml"))?;
-    let rule = "kind: Flow\nname: f\nrules: [{ name: r, if: \"subject == 'secret'\", hold: Look }]";
+    let rule =
+        "kind: Flow\nname: f\nrules: [{ name: r, listener: submission, if: \"subject == 'secret'\", hold: Look }]";
     machine.cluster.apply_policy_and_wait(&format!("{submitter}\n---\n{rule}\n")).await?;
     let socket = UnixListener::bind(machine.folder.join("socket"))?;
     let _service = machine.serve(&socket)?;
