@@ -140,6 +140,7 @@ fn routes(common: &NodeHandles, mail: &MailPath) -> Routes {
     let certified = CertifiedServer::new(CertifiedRpc { groups: groups.clone(), proposer: proposer.clone() });
     let applying = PolicyServer::new(PolicyRpc {
         view: policy.clone(),
+        reachability: common.reachability.clone(),
         dispatch: mail.dispatch.clone(),
         proposer: proposer.clone(),
     });

@@ -20,6 +20,7 @@ mod incarnations;
 mod index;
 mod providers;
 pub(crate) mod reasons;
+mod reported_holds;
 mod revoke;
 mod routing;
 mod rules;
@@ -44,6 +45,7 @@ use capabilities::Capabilities;
 use grant::Grant;
 use incarnations::Incarnations;
 use index::{Index, Relay, RelayInfo, TimeContext};
+use reported_holds::ReportedHolds;
 use rules::Holds;
 use sealane_runtime::clock::{Gaps, Now};
 use sealane_scheduler::{Limits as _, Mail, SenderKey, retry_at};
@@ -98,6 +100,8 @@ struct Shared {
     incarnations: Mutex<Incarnations>,
     index: Mutex<Index>,
     holds: Mutex<Arc<Holds>>,
+    /// Locked before `holds`.
+    reported_holds: Mutex<ReportedHolds>,
     capabilities: Mutex<Arc<Capabilities>>,
     /// Wakes the dispatcher's task when more work may be assignable.
     work: Notify,
@@ -160,6 +164,7 @@ impl Dispatch {
             incarnations: Mutex::default(),
             index: Mutex::default(),
             holds: Mutex::default(),
+            reported_holds: Mutex::default(),
             capabilities: Mutex::default(),
             work: Notify::new(),
             short: Notify::new(),
@@ -325,6 +330,7 @@ impl Dispatch {
                 Ok(()) = doubt_changes.changed() => self.follow_clock_jump(),
                 _ = looks.tick() => {
                     self.follow_policy();
+                    self.expire_reported_holds();
                     self.follow_leadership();
                     self.index().scheduler.limits_changed();
                 }

@@ -12,7 +12,7 @@ pub(crate) mod suppressions;
 
 use super::{caller::actor, queue::relay_version, refusal};
 use crate::{
-    members::proposer::Proposer,
+    members::{proposer::Proposer, reachability::Reachability},
     policy_view::{PolicyRevision, PolicyView},
     queue::dispatch::Dispatch,
     raft::UnexpectedAnswer,
@@ -27,11 +27,12 @@ use sealane_runtime::{
     identity::{Role, WorkloadId},
     world,
 };
-use sealane_state_machine::policy::STALE_CHECK;
+use sealane_state_machine::{policy::STALE_CHECK, queries};
 use sealane_types::GroupId;
 use sealane_wire::v1::{self, command_reply::Result as Answer, policy_server::Policy as PolicyService};
 use std::{
     collections::{BTreeMap, BTreeSet},
+    sync::Arc,
     time::Duration,
 };
 use tokio::time::{Instant, timeout_at};
@@ -42,6 +43,8 @@ use tonic::{Request, Response, Status};
 const CONFLICT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum size of the description of old and new values in an audit record, in bytes.
 const MAX_AUDIT_DETAIL_BYTES: usize = 4096;
+/// Maximum number of held destinations in the reply to a relay's poll.
+const MAX_REPORTED_HOLDS: usize = 10_000;
 
 /// The implementation of the `Policy` service.
 #[derive(Debug, Clone)]
@@ -49,6 +52,7 @@ pub(crate) struct PolicyRpc {
     pub(crate) view: PolicyView,
     pub(crate) dispatch: Dispatch,
     pub(crate) proposer: Proposer,
+    pub(crate) reachability: Arc<Reachability>,
 }
 
 #[tonic::async_trait]
@@ -93,9 +97,13 @@ impl PolicyService for PolicyRpc {
     }
 
     async fn confirm(&self, request: Request<v1::PolicyConfirmation>) -> Result<Response<v1::PolicyConfirmed>, Status> {
+        let version = relay_version(&request);
         let r = request.into_inner();
         self.view.watchers.confirm(&r.watcher, r.revision);
-        Ok(Response::new(v1::PolicyConfirmed {}))
+        if let Some(holds) = r.holds {
+            self.dispatch.add_reported_holds(holds);
+        }
+        self.describe_replica(version).map(Response::new)
     }
 
     async fn history(
@@ -143,6 +151,23 @@ impl PolicyService for PolicyRpc {
 }
 
 impl PolicyRpc {
+    /// Describes this node's replica of group 0 to a relay of the cluster version `relay_version`.
+    fn describe_replica(&self, relay_version: u32) -> Result<v1::PolicyConfirmed, Status> {
+        let meta = self.proposer.groups.meta();
+        let view = meta.view();
+        // A leader that has lost its majority still sends heartbeats to the nodes that it reaches.
+        let leader_links = view.leader.and_then(|leader| self.reachability.links(leader));
+        let follows_majority = view.leader_contact && leader_links.is_none_or(|links| links.has_coordinator);
+        let destinations = meta.read(queries::holds)?.into_keys().take(MAX_REPORTED_HOLDS).collect();
+        let policy = self.view.current();
+        let is_withheld = policy.needed.objection(relay_version).is_some();
+        Ok(v1::PolicyConfirmed {
+            revision: if is_withheld { 0 } else { policy.parsed.revision() },
+            lacks_majority: !view.quorum && !follows_majority,
+            holds: Some(v1::HeldDestinations { applied_index: view.applied, destinations }),
+        })
+    }
+
     /// Validates and applies a policy change, or previews it for a dry run.
     async fn change(
         &self,

@@ -115,7 +115,7 @@ async fn watch_one(
 /// Tells the node which policy revision this relay is using. Failure is harmless, and expected from
 /// older nodes that lack this call.
 async fn confirm(client: &mut PolicyClient<NodeChannel>, name: &str, revision: u64) {
-    let call = client.confirm(v1::PolicyConfirmation { watcher: name.to_owned(), revision });
+    let call = client.confirm(v1::PolicyConfirmation { watcher: name.to_owned(), revision, holds: None });
     if !matches!(tokio::time::timeout(FIRST_RESPONSE_TIMEOUT, call).await, Ok(Ok(_))) {
         tracing::debug!(revision, "the node was not told which policy is in force");
     }

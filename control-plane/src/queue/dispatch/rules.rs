@@ -11,6 +11,9 @@ use std::{collections::BTreeMap, sync::Arc};
 /// them.
 pub(super) type Holds = BTreeMap<String, String>;
 
+/// The reason that is shown for a hold of which this node knows only through a relay.
+const REPORTED_HOLD: &str = "the reason has not reached this node";
+
 /// A snapshot of the scheduling constraints.
 #[derive(Debug, Clone)]
 pub(super) struct Rules {
@@ -121,13 +124,32 @@ impl Dispatch {
         }
     }
 
-    /// Reloads the held destinations from group 0.
+    /// Adds the holds that a relay has read from another node, if that one is ahead of this one.
+    pub(crate) fn add_reported_holds(&self, report: v1::HeldDestinations) {
+        if report.applied_index > self.0.groups.meta().view().applied
+            && self.0.reported_holds.lock().expect("no panic while held").add(report, self.steady_ms())
+        {
+            tracing::info!("a relay reports holds on destinations, which this node's replica of group 0 may lack");
+            self.refresh_holds();
+        }
+    }
+
+    pub(super) fn expire_reported_holds(&self) {
+        let applied_index = || self.0.groups.meta().view().applied;
+        if self.0.reported_holds.lock().expect("no panic while held").expire(applied_index, self.steady_ms()) {
+            self.refresh_holds();
+        }
+    }
+
+    /// Reloads the held destinations from group 0, and adds those that relays have reported.
     pub(super) fn refresh_holds(&self) {
+        let reported = self.0.reported_holds.lock().expect("no panic while held");
+        let reported = reported.destinations().iter().map(|name| (name.clone(), REPORTED_HOLD.to_owned()));
         let meta = self.0.groups.meta();
         match queries::holds(&meta.store().reader()) {
             Ok(held) => {
                 let held = held.into_iter().map(|(name, hold)| (name, hold.reason));
-                *self.0.holds.lock().expect("no panic while held") = Arc::new(held.collect());
+                *self.0.holds.lock().expect("no panic while held") = Arc::new(reported.chain(held).collect());
                 self.0.work.notify_one();
             }
             Err(e) => {

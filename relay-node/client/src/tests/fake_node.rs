@@ -246,7 +246,7 @@ impl Policy for Service {
 
     async fn confirm(&self, r: Request<v1::PolicyConfirmation>) -> Result<Response<v1::PolicyConfirmed>, Status> {
         self.0.confirmed.send_replace(r.into_inner().revision);
-        Ok(Response::new(v1::PolicyConfirmed {}))
+        Ok(Response::new(v1::PolicyConfirmed::default()))
     }
 
     async fn get_owners(&self, _: Request<v1::PolicyOwnersRequest>) -> Result<Response<v1::PolicyOwners>, Status> {
