@@ -72,6 +72,7 @@ impl HealthReporter {
             hook_failures: hooks.collect(),
             unreached_nodes: self.members.unreached(),
             lacks_slots: self.deliver.is_suspended(),
+            policy_is_outdated: self.acceptor.policy_is_outdated(),
             identity_expires_ms: self.identity.expires_ms(),
             hostname: self.hostname.clone(),
             dnssec: dnssec.into(),

@@ -118,6 +118,8 @@ pub enum Mutant {
     ForgetsReplyAddresses = 48,
     /// A reply address is honoured whatever its code.
     AcceptsAnyReplyCode = 49,
+    /// A relay keeps its policy stream to a node that is cut off from the others.
+    FollowsStaleNode = 50,
 }
 
 /// Whether this process breaks the rule of that [`Mutant`]: never, in a product build.

@@ -35,7 +35,8 @@ impl AnyNode {
     }
 
     /// Makes `call` on each node in turn until one succeeds, starting with the node that answered
-    /// last. The timeout applies to each node separately.
+    /// last. Lagging nodes come after all others, because they answer reads from an old replica
+    /// (INV-20). The timeout applies to each node separately.
     pub async fn ask<T, F>(&self, limit: Duration, call: impl Fn(NodeChannel) -> F) -> anyhow::Result<T>
     where
         F: Future<Output = Result<Response<T>, Status>>,
@@ -43,12 +44,13 @@ impl AnyNode {
         let all = self.members.addresses();
         let first = self.turn.load(Ordering::Relaxed);
         let mut last = anyhow::anyhow!("no control-plane node is known");
-        for n in first..first + all.len() {
-            let address = &all[n % all.len()];
+        let mut order: Vec<_> = all.iter().enumerate().cycle().skip(first).take(all.len()).collect();
+        order.sort_by_cached_key(|(_, address)| self.members.is_lagging(address));
+        for (n, address) in order {
             let answer = timeout(limit, call(self.line(address)?)).await;
             match answer.context("no answer") {
                 Ok(Ok(reply)) => {
-                    self.turn.store(n % all.len(), Ordering::Relaxed);
+                    self.turn.store(n, Ordering::Relaxed);
                     return Ok(reply.into_inner());
                 }
                 Ok(Err(status)) => last = anyhow::Error::new(status).context(address.clone()),
@@ -109,7 +111,8 @@ impl AnyNode {
         all.iter().filter_map(|node| self.line(node).ok()).collect()
     }
 
-    fn line(&self, address: &str) -> anyhow::Result<NodeChannel> {
+    /// Returns the channel to one node.
+    pub(crate) fn line(&self, address: &str) -> anyhow::Result<NodeChannel> {
         let mut lines = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(line) = lines.get(address) {
             return Ok(line.clone());

@@ -16,7 +16,7 @@ use std::{
 };
 use table::LeaseTable;
 use tokio::{
-    sync::{Mutex, mpsc},
+    sync::{Mutex, mpsc, watch},
     time::Instant,
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -123,14 +123,14 @@ impl DeliverClient {
     }
 
     /// Adds a lease that was granted in an enqueue reply, so that [`Self::lease`] returns it like
-    /// any other. It is given back if the client is paused or the lease channel is full.
+    /// any other. It is given back if the client is paused, the policy is outdated, or the lease channel is full.
     pub fn granted(&self, lease: v1::Lease, node: NodeId, since: Instant) {
         if self.table.granted(&lease, node, since).is_none() {
             return;
         }
         let reference = v1::LeaseRef { id: lease.id.clone(), epoch: lease.epoch, until_ms: 0 };
         let work = LeasedWork { lease, received: since };
-        if self.table.is_paused() || self.own.try_send(work).is_err() {
+        if self.table.is_paused() || self.table.is_outdated() || self.own.try_send(work).is_err() {
             self.table.give_back(vec![reference], None);
         }
     }
@@ -145,6 +145,15 @@ impl DeliverClient {
     /// Withdraws this relay's credits until it is called with `false`, so that other relays get the mail.
     pub fn set_suspended(&self, suspended: bool) {
         self.table.set_suspended(suspended);
+    }
+
+    /// Withdraws this relay's credits whenever its policy `is_outdated`, because a newer rule may ask more of
+    /// queued mail. It runs until the sender is dropped.
+    pub async fn suspend_while(self, mut is_outdated: watch::Receiver<bool>) {
+        is_outdated.mark_changed();
+        while is_outdated.changed().await.is_ok() {
+            self.table.set_outdated(*is_outdated.borrow_and_update());
+        }
     }
 
     /// Whether the credits are withdrawn by [`Self::set_suspended`].

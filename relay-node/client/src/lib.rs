@@ -10,7 +10,7 @@
 //!
 //! - [`SubmitClient`] enqueues messages.
 //! - [`DeliverClient`] receives leases and reports delivery results.
-//! - [`PolicyWatch`] follows the current policy.
+//! - [`PolicyWatch`] follows the current policy, and finds out which nodes lag.
 //! - [`RevokedNodesWatch`] follows which control-plane nodes must no longer be trusted.
 //! - [`CoordinatorClient`] requests connection slots and rate tokens for destinations.
 //! - [`TransportClient`] reads and stores what is known about other domains' TLS.

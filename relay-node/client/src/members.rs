@@ -69,6 +69,8 @@ pub struct Members {
     latest: Arc<Mutex<(String, u64)>>,
     /// Its subscribers are notified only when the generation changes.
     followed: watch::Sender<Followed>,
+    /// The nodes whose replica of group 0 was behind at the latest poll.
+    lagging: Arc<Mutex<Vec<String>>>,
     dial: Dial,
     caller: NodeInterceptor,
 }
@@ -88,6 +90,7 @@ impl Members {
             all: watch::Sender::new(seeds.clone()),
             seeds,
             latest: Arc::default(),
+            lagging: Arc::default(),
             followed: watch::Sender::new(Followed::default()),
             dial,
             caller: NodeInterceptor::default(),
@@ -116,6 +119,13 @@ impl Members {
     /// Returns all known addresses, the configured ones first.
     pub fn addresses(&self) -> Arc<[String]> {
         self.all.borrow().clone()
+    }
+    pub(crate) fn set_lagging(&self, addresses: Vec<String>) {
+        *self.lagging.lock().unwrap_or_else(PoisonError::into_inner) = addresses;
+    }
+    /// Returns whether the node at `address` is known to lack changes of group 0.
+    pub(crate) fn is_lagging(&self, address: &str) -> bool {
+        self.lagging.lock().unwrap_or_else(PoisonError::into_inner).iter().any(|node| node == address)
     }
     /// Subscribes to changes of the address list.
     pub(crate) fn subscribe(&self) -> watch::Receiver<Arc<[String]>> {

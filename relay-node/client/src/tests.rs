@@ -1,6 +1,7 @@
 //! Tests of the clients against scripted control-plane nodes.
 mod fake_node;
 mod idempotency;
+mod policy;
 mod upload;
 
 use crate::{
@@ -364,7 +365,7 @@ async fn before_the_first_policy_there_is_none_and_no_node_takes_it_back() {
     let one = FakeNode::start(1).await;
     let two = FakeNode::start(2).await;
     let mut policy =
-        PolicyWatch::start("relay-1", members(&[&one, &two]), &TaskTracker::new(), CancellationToken::new());
+        PolicyWatch::start("relay-1", members(&[&one, &two]), &TaskTracker::new(), CancellationToken::new()).policy;
     // Both nodes send revision 0, which means that no policy has been applied.
     tokio::time::sleep(Duration::from_millis(300)).await;
     assert!(policy.borrow_and_update().is_none());
@@ -400,7 +401,8 @@ async fn a_policy_that_comes_in_pieces_is_in_force_as_a_whole() {
     };
     let names = ["a.example", "b.example", "c.example"];
     node.has_set(v1::PolicySet { revision: 3, documents: names.iter().map(|name| document(name)).collect() });
-    let mut policy = PolicyWatch::start("relay-1", members(&[&node]), &TaskTracker::new(), CancellationToken::new());
+    let mut policy =
+        PolicyWatch::start("relay-1", members(&[&node]), &TaskTracker::new(), CancellationToken::new()).policy;
     let policy = timeout(TIMEOUT, policy.wait_for(Option::is_some)).await;
     let policy = policy.unwrap().unwrap().clone().unwrap();
     assert_eq!(policy.revision(), 3);

@@ -1,6 +1,6 @@
 //! What all transactions of a process share.
 use super::{
-    RefusalLog,
+    RefusalLog, Refused,
     body::Budget,
     checks::{Inspector, RecipientVerifier, RefusalPacer, ReportSlots, TrustCache},
     quotas::{QuotaUsage, Quotas},
@@ -54,6 +54,7 @@ pub struct Acceptor {
     pub(super) protector: Arc<Protector>,
     pub(super) trust: Arc<TrustCache>,
     policy: watch::Receiver<Option<Arc<PolicySnapshot>>>,
+    policy_is_outdated: watch::Receiver<bool>,
     trace_key: watch::Receiver<Option<Arc<SigningKey>>>,
     /// When transactions stop waiting for the trace key. The first one that has to wait sets it.
     trace_key_deadline: OnceLock<Instant>,
@@ -62,6 +63,8 @@ pub struct Acceptor {
 /// What an [`Acceptor`] is made of.
 pub(crate) struct Services {
     pub(crate) policy: watch::Receiver<Option<Arc<PolicySnapshot>>>,
+    /// Whether the cluster has a newer policy, which the relay has failed to fetch in time.
+    pub(crate) policy_is_outdated: watch::Receiver<bool>,
     /// The key that signs the trace of each message.
     pub(crate) trace_key: watch::Receiver<Option<Arc<SigningKey>>>,
     pub(crate) submit: SubmitClient,
@@ -118,6 +121,7 @@ impl Acceptor {
             protector: services.protector,
             trust: Arc::new(TrustCache::new()),
             policy: services.policy,
+            policy_is_outdated: services.policy_is_outdated,
             trace_key: services.trace_key,
             trace_key_deadline: OnceLock::new(),
         }
@@ -131,6 +135,19 @@ impl Acceptor {
     /// Returns the policy in force, or `None` until the control plane has sent one.
     pub(crate) fn policy(&self) -> Option<Arc<PolicySnapshot>> {
         self.policy.borrow().clone()
+    }
+
+    pub(crate) fn policy_is_outdated(&self) -> bool {
+        *self.policy_is_outdated.borrow()
+    }
+
+    /// Returns the policy by which a login or a new message is judged, or the deferral if there is none or it is
+    /// outdated (INV-20).
+    pub(crate) fn current_policy(&self) -> Result<Arc<PolicySnapshot>, Refused> {
+        if self.policy_is_outdated() {
+            return Err(Refused::outdated_policy());
+        }
+        self.policy().ok_or_else(Refused::no_policy)
     }
 
     /// Returns a submitter's quota and its use, or `None` if it has no quota. This may wait up to a

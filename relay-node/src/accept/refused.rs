@@ -28,6 +28,11 @@ impl Refused {
         Self::new(Refusal::Policy, 451, (4, 3, 0), text)
     }
 
+    /// The relay cannot fetch the current policy.
+    pub(super) fn outdated_policy() -> Self {
+        Self::new(Refusal::Policy, 451, (4, 3, 0), "Policy is out of date, try again later")
+    }
+
     /// There is no space for the message, in memory or on the disks of the control plane.
     pub(super) fn no_space() -> Self {
         let text = "Insufficient system storage, try again later";

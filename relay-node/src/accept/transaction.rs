@@ -67,7 +67,7 @@ impl Transaction {
         reverse_path: ReversePath,
         parameters: MailParameters,
     ) -> Result<Self, Refused> {
-        let policy = acceptor.policy().ok_or_else(Refused::no_policy)?;
+        let policy = acceptor.current_policy()?;
         acceptor.wait_for_trace_key().await;
         let envelope = Envelope::new(policy, client, reverse_path, parameters);
         let mut checks = Checks::default();

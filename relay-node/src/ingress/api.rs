@@ -146,8 +146,11 @@ impl Api {
         submitter: &mut String,
     ) -> Result<Answer, Error> {
         let authenticator = &self.context.authenticator;
-        let Some(policy) = self.context.policy() else {
-            let text = "No policy yet, try again later";
+        let Ok(policy) = self.context.acceptor.current_policy() else {
+            let text = match self.context.policy() {
+                Some(_) => "Policy is out of date, try again later",
+                None => "No policy yet, try again later",
+            };
             return Err(self.refuse(Refusal::Policy, ErrorKind::Unavailable, text));
         };
         let login = authenticator.check_api_head(&policy, peer.address.ip(), head, Timestamp::now());

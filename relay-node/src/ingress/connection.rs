@@ -272,7 +272,7 @@ impl Connection {
             Action::Authenticate { name, password } => {
                 self.flush(stream).await?;
                 let user = name.clone();
-                let policy = self.context.policy();
+                let policy = self.context.acceptor.current_policy().ok();
                 self.note_passwords(policy.as_deref(), &name);
                 let authenticator = &self.context.authenticator;
                 let login = authenticator.check_password(policy, self.peer.ip(), name, password);
@@ -286,7 +286,7 @@ impl Connection {
                 self.flush(stream).await?;
                 let mut login = std::mem::take(&mut self.login);
                 let message = ClientMessage { mechanism, begins, bytes: &message.0 };
-                let policy = self.context.policy();
+                let policy = self.context.acceptor.current_policy().ok();
                 let outcome = login.respond(&self.context.authenticator, policy.clone(), self.peer.ip(), message).await;
                 if begins && matches!(mechanism, Mechanism::ScramSha256 | Mechanism::ScramSha256Plus) {
                     self.note_passwords(policy.as_deref(), &login.user);

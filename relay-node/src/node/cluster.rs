@@ -17,6 +17,7 @@ pub(super) struct Cluster {
     pub(super) members: Members,
     pub(super) submit: SubmitClient,
     pub(super) policy: watch::Receiver<Option<Arc<PolicySnapshot>>>,
+    pub(super) policy_is_outdated: watch::Receiver<bool>,
     pub(super) trace_key: watch::Receiver<Option<Arc<SigningKey>>>,
     pub(super) suppressions: SuppressionClient,
     pub(super) transport: TransportClient,
@@ -31,11 +32,12 @@ impl Cluster {
         let members = members.called(name).context("name")?;
         RevokedNodesWatch::start(members.clone(), identity.clone(), tracker, tasks.end());
         let submit = SubmitClient::start(name, members.clone(), tracker, tasks.end());
-        let policy = PolicyWatch::start(name, members.clone(), tracker, tasks.end());
+        let PolicyWatch { policy, is_outdated } = PolicyWatch::start(name, members.clone(), tracker, tasks.end());
         Ok(Self {
             submit,
             trace_key: TraceKeyWatch::start(members.clone(), policy.clone(), tracker, tasks.end()),
             policy,
+            policy_is_outdated: is_outdated,
             suppressions: SuppressionClient::new(members.clone()),
             transport: TransportClient::new(members.clone()),
             members,

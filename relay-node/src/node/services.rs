@@ -92,6 +92,7 @@ impl Services {
             tasks.tracker(),
             tasks.end(),
         );
+        tasks.spawn_until_end(deliver.clone().suspend_while(cluster.policy_is_outdated.clone()));
         let handover = Handover {
             deliver: deliver.clone(),
             kept: kept.clone(),
@@ -102,6 +103,7 @@ impl Services {
 
         let accept = accept::Services {
             policy: cluster.policy.clone(),
+            policy_is_outdated: cluster.policy_is_outdated.clone(),
             trace_key: cluster.trace_key.clone(),
             submit: cluster.submit.clone(),
             handover,

@@ -86,6 +86,7 @@ pub(crate) fn accept_services(members: Members, policy: Policy, stop: &Cancellat
             signing_queue: Arc::new(SigningQueue::new(BodyCache::new(0))),
         },
         policy,
+        policy_is_outdated: watch::channel(false).1,
         trace_key: watch::channel(None).1,
         submit,
         inspector: Inspector::new(&config(), resolver.clone()).unwrap(),

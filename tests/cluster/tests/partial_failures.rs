@@ -10,7 +10,7 @@ use sealane_tests::cluster::Cluster;
 use sealane_tests::doctor::{self, Diagnosis};
 use sealane_tests::ledger::Ledger;
 use sealane_tests::load::{self, ListenerKind, Load, Running};
-use sealane_tests::policy::{self, PASSWORD};
+use sealane_tests::policy::{self, PASSWORD, SERVED, SUBMITTER};
 use sealane_tests::wait;
 use tokio::net::{TcpListener, TcpStream};
 
@@ -71,6 +71,88 @@ async fn a_relay_without_a_link_to_the_coordinator_delivers_and_doctor_names_the
     links.heal();
     mail.stop().await;
     ledger.settle(cluster.sink.store(), 2 * TIMEOUT).await?.holds()?;
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_reaches_a_relay_whose_node_is_cut_off_and_doctor_names_one_that_is_behind() -> Result<()> {
+    let cluster = Cluster::builder().links().start().await?;
+    let links = cluster.links.as_ref().context("links")?;
+    let target = cluster.targets(ListenerKind::Submission)[0];
+    let mut old = PASSWORD.to_owned();
+    // The first relay follows one of them.
+    for node in NODES {
+        links.heal();
+        cluster.wait_in_sync(TIMEOUT).await?;
+        for other in NODES.iter().filter(|other| **other != node) {
+            links.block_calls(node, other);
+            links.block_calls(other, node);
+            if node == NODES[2] {
+                links.block_calls(RELAYS[1], other);
+            }
+        }
+        let new = format!("password-without-{node}");
+        let change = format!("kind: Submitter\nname: {SUBMITTER}\npassword: {new}\nsenders: '*'\n");
+        wait::until("a commit", TIMEOUT, || cluster.apply_policy(&change)).await?;
+        wait::until("INV-20: the refusal of the old password", Duration::from_secs(15), || async {
+            let refusal = load::connect(target, SUBMITTER, &old).await.err().context("it still works")?;
+            ensure!(refusal.to_string().contains("535"), "{refusal:#}");
+            Ok(())
+        })
+        .await?;
+        load::connect(target, SUBMITTER, &new).await?;
+        old = new;
+    }
+    wait::until("doctor names the relay that reaches no current node", TIMEOUT, || async {
+        let diagnosis = Diagnosis::of(&cluster).await?;
+        ensure!(diagnosis.shows("relay node", &[RELAYS[0], "is behind"]).is_err(), "{diagnosis:?}");
+        diagnosis.shows("relay node", &["warn", RELAYS[1], "is behind"])
+    })
+    .await?;
+    links.heal();
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hold_reaches_the_leader_of_a_shard_that_is_cut_off_from_the_leader_of_group_0() -> Result<()> {
+    const MESSAGES: usize = 40;
+    let cluster = Cluster::builder().links().default_shards().relays(1).start().await?;
+    let links = cluster.links.as_ref().context("links")?;
+    let (leader, stale) = wait::until("a shard with another leader than group 0", TIMEOUT, || async {
+        let (leader, _) = cluster.leader_and_follower(0).await?;
+        for shard in (1..=8).rev() {
+            let (other, _) = cluster.leader_and_follower(shard).await?;
+            if other != leader {
+                return Ok((leader, other));
+            }
+        }
+        anyhow::bail!("{leader} leads all")
+    })
+    .await?;
+    // Without a relay, the third node takes no shard over.
+    let third = NODES.iter().find(|node| **node != leader && **node != stale).context("a third node")?;
+    for (caller, called) in [(RELAYS[0], *third), (&leader, &stale), (&stale, &leader)] {
+        links.block_calls(caller, called);
+    }
+    let hold = ["queue", "hold", "--destination", "held.example", "--new", "--reason", "test"];
+    wait::until("the hold", TIMEOUT, || cluster.admin_json(&hold)).await?;
+    wait::until("INV-20: the hold at the shard's leader", Duration::from_secs(15), || async {
+        ensure!(cluster.log(&stale).contains("a relay reports holds"));
+        Ok(())
+    })
+    .await?;
+    let load = Load::new(cluster.targets(ListenerKind::Submission), 4).messages(MESSAGES);
+    load::run(load.clone().to_domain("held.example"), &Arc::default()).await;
+    // This mail is queued behind it in every shard.
+    load::run(load, &Arc::default()).await;
+    let delivered = wait::until("the mail that is not held", TIMEOUT, || async {
+        let list = cluster.admin_json(&["queue", "list", "--destination", SERVED]).await?;
+        ensure!(list["messages"].as_array().is_some_and(Vec::is_empty), "{list}");
+        cluster.sink.store().count()
+    })
+    .await?;
+    ensure!(delivered == MESSAGES, "{delivered} messages were delivered, and {MESSAGES} were not held");
+    links.heal();
     cluster.pass()
 }
 

@@ -1,7 +1,7 @@
 //! Checks the health of the cluster, as its nodes report it.
 use super::{
     Finding, capacity, certified, clock_jumps, fail, held, identities, links, lost_bounces, next_hops, ok,
-    relay_health, replicas, revoked, routes, suppression, timestamps, warn, webhooks, zones,
+    relay_health, replicas, revoked, routes, stale_policy, suppression, timestamps, warn, webhooks, zones,
 };
 use sealane_admin_client::{
     nodes::describe,
@@ -60,7 +60,7 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
         }
     };
     // Ask concurrently, because a node that hangs costs each of these a timeout.
-    let (nodes, reports, held, routes, timestamps, jump, relays, mut appendix, bounces, policy) = tokio::join!(
+    let (nodes, reports, held, routes, timestamps, jump, relays, mut appendix, bounces, revisions, policy) = tokio::join!(
         Box::pin(cluster.first_node_list()),
         Box::pin(cluster.peer_reports()),
         Box::pin(held::check(cluster)),
@@ -70,6 +70,7 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
         Box::pin(relay_health::fetch(cluster)),
         Box::pin(capacity::check(cluster)),
         Box::pin(lost_bounces::check(cluster)),
+        Box::pin(stale_policy::fetch(cluster)),
         Box::pin(current_within(cluster, NODE_TIMEOUT))
     );
     let (held, held_mail_gaps) = held;
@@ -102,6 +103,7 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
     appendix.extend(links::check(members, &reports, &relays));
     appendix.extend(identities::check(&view, members, &relays, now_ms()));
     appendix.extend(bounces);
+    appendix.extend(stale_policy::check(&revisions, &relays));
     ClusterReport { findings: all, policy, held_mail_gaps, relays, appendix }
 }
 

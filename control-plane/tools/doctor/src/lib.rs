@@ -32,6 +32,7 @@ mod replicas;
 mod revoked;
 mod routes;
 mod senders;
+mod stale_policy;
 mod suppression;
 mod timestamps;
 mod webhooks;

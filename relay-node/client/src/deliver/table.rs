@@ -77,6 +77,8 @@ struct Tables {
     paused: bool,
     /// Whether the nodes get no credit for now, because the relay cannot get connection slots.
     suspended: bool,
+    /// Whether they get none because the relay's policy is outdated.
+    outdated: bool,
     /// The policy's source IP addresses that this relay can send from. `None` until they are known.
     addresses: Option<Vec<String>>,
 }
@@ -160,6 +162,7 @@ impl LeaseTable {
                 incarnation: rand::random::<u64>().max(1),
                 paused: false,
                 suspended: false,
+                outdated: false,
                 addresses: None,
             }),
             submit,
@@ -184,6 +187,17 @@ impl LeaseTable {
         if std::mem::replace(&mut t.suspended, suspended) != suspended {
             t.reset_all_credits();
         }
+    }
+
+    pub(super) fn set_outdated(&self, outdated: bool) {
+        let mut t = self.lock();
+        if std::mem::replace(&mut t.outdated, outdated) != outdated {
+            t.reset_all_credits();
+        }
+    }
+
+    pub(super) fn is_outdated(&self) -> bool {
+        self.lock().outdated
     }
 
     pub(super) fn is_suspended(&self) -> bool {
@@ -220,7 +234,7 @@ impl LeaseTable {
         let credits = t.links.get(&node).map_or(0, |l| l.credits);
         // The node must know our source addresses before it grants the first lease.
         t.send_hello(node);
-        if t.suspended {
+        if t.suspended || t.outdated {
             // The first credit makes the relay known to the node, even if it is 0.
             t.send(node, Frame::Credit(v1::Credit { leases: 0 }));
         }

@@ -61,6 +61,8 @@ struct Shared {
     policy: watch::Sender<v1::PolicySet>,
     /// The policy revision that a relay last confirmed.
     confirmed: watch::Sender<u64>,
+    /// The reply to a confirmation. By default it is empty, like that of cluster version 18.
+    replica: Mutex<v1::PolicyConfirmed>,
     last_sent_ms: AtomicU64,
 }
 
@@ -97,6 +99,7 @@ impl FakeNode {
             shares: Mutex::default(),
             policy: watch::Sender::default(),
             confirmed: watch::Sender::default(),
+            replica: Mutex::default(),
             last_sent_ms: AtomicU64::new(0),
         });
         let server = tonic::transport::Server::builder()
@@ -128,6 +131,12 @@ impl FakeNode {
     /// Publishes a policy set with this revision and no documents.
     pub(super) fn has_policy(&self, revision: u64) {
         self.has_set(v1::PolicySet { revision, ..Default::default() });
+    }
+
+    /// Reports this revision to polls, whatever the stream sends. It is also the applied index.
+    pub(super) fn reports(&self, revision: u64) {
+        let holds = Some(v1::HeldDestinations { applied_index: revision, destinations: Vec::new() });
+        *self.shared.replica.lock().unwrap() = v1::PolicyConfirmed { revision, lacks_majority: false, holds };
     }
 
     /// Publishes a policy set.
@@ -246,7 +255,7 @@ impl Policy for Service {
 
     async fn confirm(&self, r: Request<v1::PolicyConfirmation>) -> Result<Response<v1::PolicyConfirmed>, Status> {
         self.0.confirmed.send_replace(r.into_inner().revision);
-        Ok(Response::new(v1::PolicyConfirmed::default()))
+        Ok(Response::new(self.0.replica.lock().unwrap().clone()))
     }
 
     async fn get_owners(&self, _: Request<v1::PolicyOwnersRequest>) -> Result<Response<v1::PolicyOwners>, Status> {

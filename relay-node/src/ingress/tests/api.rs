@@ -9,7 +9,10 @@ const SECRET: &str = "0123456789abcdef0123456789abcdef01234567";
 const BODY_BYTES: &str = "sealane_relay_body_bytes";
 
 async fn relay_with_key(verdict: Kind) -> Relay {
-    let relay = Relay::start(verdict).await;
+    with_key(Relay::start(verdict).await)
+}
+
+fn with_key(relay: Relay) -> Relay {
     let yaml = format!(
         "kind: Submitter\nname: web\nsenders: [web@own.example, '@bounces.example']\n\
          apiKeys: [{{ id: SEALEXAMPLE, secret: {SECRET} }}]\n\
@@ -239,5 +242,23 @@ async fn return_path_is_the_sender_only_where_the_submitter_may_use_it() {
             enqueue.envelope.unwrap().reverse_path
         });
         assert_eq!(sender.as_deref(), expected, "{path}: {response:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_outdated_policy_defers_requests_logins_and_mail_until_it_is_current_again() {
+    let (outdated, is_outdated) = watch::channel(true);
+    let change = |services: &mut Services, _: &mut RelayNodeConfig| services.policy_is_outdated = is_outdated;
+    let nodes = vec![(Kind::Durable, 1..=8)];
+    let relay = with_key(Relay::changed(nodes, Listeners::default(), LoginConfig::default(), None, change).await);
+    let mut mx = relay.mx().await;
+    let mut submitter = relay.encrypt(TcpStream::connect(relay.submissions).await.unwrap()).await;
+    assert_eq!((submitter.reply().await.0, submitter.say("EHLO client.example").await), (220, 250));
+    let login = format!("AUTH PLAIN {}", BASE64.encode(b"\0web\0unknown"));
+    // The key is known, so the request gets as far as its empty body.
+    for expected in [(503, 454, 451), (400, 535, 250)] {
+        let status = connect(&relay).await.post(&json!({})).await.status;
+        assert_eq!((status, submitter.say(&login).await, mx.say("MAIL FROM:<a@client.example>").await), expected);
+        outdated.send_replace(false);
     }
 }

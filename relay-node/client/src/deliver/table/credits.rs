@@ -84,8 +84,11 @@ impl Tables {
 
     /// Sends the pending credits. If the stream is full, the next scan tries again.
     pub(super) fn send_credit(&mut self, node: NodeId) {
-        let Some(leases) =
-            self.links.get(&node).map(|l| l.credit).filter(|n| *n > 0 && !self.paused && !self.suspended)
+        let Some(leases) = self
+            .links
+            .get(&node)
+            .map(|l| l.credit)
+            .filter(|n| *n > 0 && !self.paused && !self.suspended && !self.outdated)
         else {
             return;
         };
