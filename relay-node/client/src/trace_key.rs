@@ -1,5 +1,5 @@
 //! Fetches the key with which relays sign the `Relay-Trace` field.
-use crate::{backoff::Backoff, members::Members};
+use crate::{any_node::AnyNode, backoff::Backoff, members::Members};
 use sealane_evidence::SigningKey;
 use sealane_policy::PolicySnapshot;
 use sealane_wire::v1::{self, evidence_client::EvidenceClient};
@@ -37,15 +37,10 @@ async fn follow(
     tx: watch::Sender<Option<Arc<SigningKey>>>,
 ) {
     let mut backoff = Backoff::connect();
-    let mut turn = 0usize;
+    let nodes = AnyNode::new(members.clone());
     loop {
-        let addresses = members.addresses();
-        let Some(address) = addresses.get(turn % addresses.len().max(1)) else {
-            return;
-        };
-        turn = turn.wrapping_add(1);
         let generation = members.generation();
-        let pause = match ask(&members, address).await {
+        let pause = match ask(&nodes).await {
             Ok(key) => {
                 let id = key.public().id();
                 let known = tx.borrow().as_ref().map(|key| key.public().id());
@@ -56,13 +51,8 @@ async fn follow(
                 REFRESH_INTERVAL
             }
             Err(e) => {
-                tracing::debug!(%address, error = %format!("{e:#}"), "no key for traces");
-                // Only the leader of group 0 can generate the first key, so ask every node before
-                // pausing.
-                match turn % addresses.len() {
-                    0 => backoff.pause(),
-                    _ => Duration::ZERO,
-                }
+                tracing::debug!(error = %format!("{e:#}"), "no key for traces");
+                backoff.pause()
             }
         };
         tokio::select! {
@@ -75,9 +65,8 @@ async fn follow(
     }
 }
 
-async fn ask(members: &Members, address: &str) -> anyhow::Result<SigningKey> {
-    let mut client = EvidenceClient::new(members.dial(address)?);
-    let asked = client.signing_key(v1::SigningKeyRequest {});
-    let key = tokio::time::timeout(CALL_TIMEOUT, asked).await??.into_inner();
+async fn ask(nodes: &AnyNode) -> anyhow::Result<SigningKey> {
+    let call = |channel| async move { EvidenceClient::new(channel).signing_key(v1::SigningKeyRequest {}).await };
+    let key = nodes.ask(CALL_TIMEOUT, call).await?;
     Ok(SigningKey::new(&key.name, &key.seed)?)
 }
