@@ -32,7 +32,8 @@ pub(crate) async fn run(identity: Identity, nodes: usize) {
     }
 }
 
-async fn apply_destination(n: usize, identity: &Identity, name: &str) -> anyhow::Result<()> {
+/// Applies a Destination document, and returns the resulting revision.
+async fn apply_destination(n: usize, identity: &Identity, name: &str) -> anyhow::Result<u64> {
     let request = v1::PolicyApplyRequest {
         documents: vec![v1::Document {
             kind: Some(v1::document::Kind::Destination(v1::DestinationDocument {
@@ -48,8 +49,7 @@ async fn apply_destination(n: usize, identity: &Identity, name: &str) -> anyhow:
         ..Default::default()
     };
     let mut client = PolicyClient::new(grpc::channel(&node::address(n), identity)?);
-    tokio::time::timeout(CALL_TIMEOUT, client.apply(request)).await??;
-    Ok(())
+    Ok(tokio::time::timeout(CALL_TIMEOUT, client.apply(request)).await??.into_inner().revision)
 }
 
 /// Carries out the operator's part of [`probes::Probes`].
@@ -61,7 +61,11 @@ pub(crate) async fn probe(identity: &Identity, nodes: usize, shards: u32, outsid
             // The name is new, so that group 0 must commit.
             let name = format!("probe-{}.example", now_ms());
             match apply_destination(n, identity, &name).await {
-                Ok(()) => outside.probes().policy_through = None,
+                Ok(revision) => {
+                    let mut probes = outside.probes();
+                    probes.policy_through = None;
+                    probes.policy_revision = revision;
+                }
                 Err(_) => tokio::time::sleep(RETRY_DELAY).await,
             }
         } else if outside.probes().not_in_sync.is_some() {

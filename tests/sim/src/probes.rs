@@ -11,6 +11,10 @@ pub(crate) struct Probes {
     pub(crate) messages: BTreeMap<u32, u32>,
     /// The host through which the operator is to commit a change to group 0.
     pub(crate) policy_through: Option<usize>,
+    /// The revision of the policy that the last such change has made.
+    pub(crate) policy_revision: u64,
+    /// The revision that each relay has in force, by its index.
+    pub(crate) revisions_in_force: BTreeMap<usize, u64>,
     /// While this is set, the operator asks the leaders whether all replicas are in sync. It holds
     /// the latest objection.
     pub(crate) not_in_sync: Option<String>,

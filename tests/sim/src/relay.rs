@@ -14,7 +14,9 @@ use crate::{
 use bytes::{Bytes, BytesMut};
 use futures_util::StreamExt;
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use sealane_client::{DeliverClient, LeasedWork, Members, Renewal, Submission, SubmitClient, SubmitError, mtls};
+use sealane_client::{
+    DeliverClient, LeasedWork, Members, PolicyWatch, Renewal, Submission, SubmitClient, SubmitError, mtls,
+};
 use sealane_runtime::identity::Identity;
 use sealane_types::{CHUNK_SIZE, MessageId, ShardId, TraceContext};
 use sealane_wire::v1;
@@ -127,6 +129,7 @@ impl Relay {
         let name = name(self.n);
         let submit = SubmitClient::start(&name, members.clone(), &tasks, stop.clone());
         let deliver = DeliverClient::start(&name, members.clone(), submit.clone(), CREDITS, &tasks, stop.clone());
+        let policy = PolicyWatch::start(&name, members.clone(), &tasks, stop.clone());
         let seed = self.plan.seed ^ ((self.n as u64 + 1) << 40) ^ (life << 48);
         let clients = self.plan.clients;
         let process = Rc::new(Process {
@@ -139,6 +142,7 @@ impl Relay {
             slot_until: Cell::new(Instant::now()),
         });
         spawn_local(process.clone().keep_slot(members));
+        spawn_local(process.clone().show_revision(policy));
         spawn_local(process.clone().trickle());
         for _ in 0..clients {
             spawn_local(process.clone().client());
@@ -166,6 +170,15 @@ impl Process {
 
     fn who(&self) -> (usize, u64) {
         (self.relay.n, self.life)
+    }
+
+    /// Keeps this relay's entry in [`Probes::revisions_in_force`] up to date.
+    async fn show_revision(self: Rc<Self>, mut watch: PolicyWatch) {
+        watch.policy.mark_changed();
+        while watch.policy.changed().await.is_ok() {
+            let revision = watch.policy.borrow_and_update().as_ref().map_or(0, |policy| policy.revision());
+            self.outside().probes().revisions_in_force.insert(self.relay.n, revision);
+        }
     }
 
     // ---- mail in

@@ -1,6 +1,7 @@
 //! Runs one simulation: bootstraps and ages the cluster, injects faults under load, heals them,
 //! waits for all mail to finish, kills each node in turn, blocks some links, and checks the disks.
 mod links;
+mod policy;
 mod redundancy;
 
 use crate::{
@@ -106,6 +107,9 @@ pub(crate) fn run(plan: Plan) -> anyhow::Result<Report> {
     }
     if s.sound() {
         s.block_links()?;
+    }
+    if s.sound() {
+        s.cut_off_each_node()?;
     }
     if s.sound() {
         s.scan()?;

@@ -68,8 +68,8 @@ const BUSY_LOOP: &str = "a task goes round without time passing";
 /// (`tests/sim/regressions.seeds`). M27 to M29 concern signatures and encryption, M30 to M32
 /// idempotency keys and events, M33 the return of redundancy, M34 to M36 the plan of a message,
 /// M37 to M39 who may do what, M40 the mail that we write, M41 decrypted mail, M42 and M43
-/// missing links, M44 tenants, M45 damaged content, and M46 to M49 required encryption.
-pub(super) const MUTANTS: [Mutant; 49] = [
+/// missing links, M44 tenants, M45 damaged content, M46 to M49 required encryption, and M50 a stale policy.
+pub(super) const MUTANTS: [Mutant; 50] = [
     Mutant {
         name: "M1",
         breaks: "250 is said before the entry is committed",
@@ -394,4 +394,5 @@ pub(super) const MUTANTS: [Mutant; 49] = [
             "protection::reply_address::tests::an_address_stands_for_one_recipient_towards_one_author",
         )],
     },
+    Mutant { name: "M50", breaks: "a relay stays with a node that is cut off", caught_by: &[simulation("INV-20: ")] },
 ];
