@@ -141,7 +141,7 @@ impl Trial<'_> {
         }
         given.message.size = Some(if case.size == 0 { DEFAULT_SIZE } else { case.size });
         for field in &case.headers {
-            given.message.add_field(&field.name, &field.value);
+            given.message.add_encoded_field(&field.name, field.value.as_bytes());
         }
         let from = ReversePath::parse(&case.from).expect(VALID);
         let author = match case.headers.iter().find(|field| field.name.eq_ignore_ascii_case("From")) {

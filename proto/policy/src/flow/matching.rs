@@ -30,6 +30,11 @@ impl ReceivedMessage {
         values.insert(comparable(text));
     }
 
+    /// Records a header field whose `value` is as the message has it.
+    pub fn add_encoded_field(&mut self, name: &str, value: &[u8]) {
+        self.add_field(name, &sealane_message::decode_field_text(value));
+    }
+
     /// Whether both messages have the same values in the field `name`, which must be in lower case.
     pub fn agrees_with(&self, other: &Self, name: &str) -> bool {
         self.fields.get(name) == other.fields.get(name)

@@ -37,6 +37,8 @@ struct Letter {
     sender: &'static str,
     recipients: Vec<&'static str>,
     subject: String,
+    /// Whether the subject is an encoded-word without padding.
+    is_encoded: bool,
     form: Form,
 }
 
@@ -50,18 +52,21 @@ impl Letter {
             sender: [ANN, ANN, ANN_ELSEWHERE, "kim@kanzlei.example"].choose(random).unwrap(),
             recipients: PARTNERS.into_iter().chain([BOB, TEAM, REPLY]).choose_multiple(random, count),
             subject: tags.filter(|(_, share)| random.random_bool(*share)).map(|(tag, _)| tag).collect(),
+            is_encoded: random.random_bool(0.1),
             form: if random.random_bool(0.6) { Plain } else { *forms.choose(random).unwrap() },
         }
     }
 
     /// Returns the fields that say what kind of message it is.
-    fn fields(&self) -> Vec<(&str, &str)> {
+    fn fields(&self) -> Vec<(&str, String)> {
+        let encoded = format!("=?utf-8?B?{}?=", data_encoding::BASE64_NOPAD.encode(self.subject.as_bytes()));
+        let subject = if self.is_encoded { encoded } else { self.subject.clone() };
         let kind = match self.form {
             Form::Invitation => Some(("Content-Type", "text/calendar; method=REQUEST")),
             Form::AutomaticReply => Some(("Auto-Submitted", "auto-replied")),
             _ => None,
         };
-        [("Subject", &*self.subject)].into_iter().chain(kind).collect()
+        [("Subject", subject)].into_iter().chain(kind.map(|(name, value)| (name, value.to_owned()))).collect()
     }
 }
 
@@ -149,7 +154,7 @@ impl Site {
         if letter.form == Form::BrokenHeader {
             content += "Cc: x@c.example,\r\ny@c.example\r\n";
         }
-        content.extend(letter.fields().into_iter().flat_map(|(name, value)| [name, ": ", value, "\r\n"]));
+        content.extend(letter.fields().into_iter().map(|(name, value)| [name, ": ", &value, "\r\n"].concat()));
         content += &match letter.form {
             Form::Encrypted => self.ciphertexts.0.clone(),
             Form::TextBehindCiphertext => format!("{}{TEXT}\r\n", self.ciphertexts.1),
@@ -233,7 +238,10 @@ impl Site {
                 keys: Some(&keys),
                 ..Given::default()
             };
-            letter.fields().into_iter().for_each(|(name, value)| given.message.add_field(name, value));
+            letter
+                .fields()
+                .into_iter()
+                .for_each(|(name, value)| given.message.add_encoded_field(name, value.as_bytes()));
             explain_message(policy, &question, &given)
         };
         let refusal = replies.recipients.iter().flatten().chain(&replies.end).next().map(line);

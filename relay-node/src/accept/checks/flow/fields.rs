@@ -1,5 +1,4 @@
 //! Reads the header fields that conditions name.
-use super::text;
 use crate::{accept::Refused, metrics::Refusal};
 use sealane_message::{Header, Limits};
 use sealane_policy::ReceivedMessage;
@@ -26,7 +25,7 @@ pub(super) fn read(staged: &[u8], names: &BTreeSet<&str>, message: &mut Received
                 if bytes > MAX_FIELD_BYTES {
                     return Err(refused(format!("The {name} field is too long to be checked")));
                 }
-                message.add_field(name, &text::decode(value));
+                message.add_encoded_field(name, value);
             }
             total += bytes;
         }

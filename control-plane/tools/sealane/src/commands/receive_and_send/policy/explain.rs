@@ -85,10 +85,10 @@ fn message(args: &ExplainArgs) -> ReceivedMessage {
     let mut message = ReceivedMessage::default();
     message.size = args.size;
     if let Some(subject) = &args.subject {
-        message.add_field("Subject", subject);
+        message.add_encoded_field("Subject", subject.as_bytes());
     }
     for (name, value) in &args.header {
-        message.add_field(name, value);
+        message.add_encoded_field(name, value.as_bytes());
     }
     message
 }
