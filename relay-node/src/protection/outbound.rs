@@ -5,6 +5,7 @@ use sealane_policy::{
     decision::{Message, Reader},
 };
 use sealane_types::Mailbox;
+use sealane_wire::v1::FlowDelivery;
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
@@ -55,12 +56,13 @@ impl OutboundMessage {
         Some(self.to(others.map(|(_, r)| r.clone()).collect())).filter(|rest| !rest.recipients.is_empty())
     }
 
-    /// Splits the recipients by domain, as delivery does.
-    pub(crate) fn by_destination(mut self) -> Vec<Self> {
-        let mut parts: BTreeMap<Option<String>, Vec<Addressee>> = BTreeMap::new();
+    /// Splits the recipients by domain and by the Flow rule that routes them, as delivery does.
+    pub(crate) fn by_destination(mut self, flow: Option<&FlowDelivery>) -> Vec<Self> {
+        let mut parts: BTreeMap<_, Vec<Addressee>> = BTreeMap::new();
         for recipient in mem::take(&mut self.recipients) {
             let domain = recipient.mailbox.domain().map(ToString::to_string);
-            parts.entry(domain).or_default().push(recipient);
+            let rule = flow.and_then(|flow| flow.route_of(recipient.number)).map(|route| &route.rule);
+            parts.entry((domain, rule)).or_default().push(recipient);
         }
         parts.into_values().map(|part| self.to(part)).collect()
     }

@@ -96,6 +96,13 @@ async fn asking_for_more_never_fails_where_asking_for_less_encrypts() {
         assert_eq!(formats, ["smime", "openpgp"], "{setting} {more} {subject}");
     }
 
+    // A route divides the recipients of one domain as well.
+    let route =
+        format!("kind: Flow\nname: hub\nrules: [{{ name: r, listener: submission, to: {MAX}, route: hub.example }}]");
+    relay.apply_yaml(&site(&format!("encrypt: {{ prefer: '*', {keys} }}\n---\n{route}")));
+    let queued = submit(&relay, &[PIA, MAX], "Subject: [secure]").await.queued.unwrap();
+    assert_eq!(clear_and_stopped(&relay, &queued).await, (Vec::new(), Vec::new()));
+
     // Only the sender's document has the key, and it asks for less than the author's.
     let host = format!("kind: Protection\nname: host.example\nencrypt: {{ prefer: '*', {keys} }}");
     relay.apply_yaml(&site(&format!("encrypt: {{ require: '*' }}\n---\n{host}")));

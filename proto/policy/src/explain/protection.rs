@@ -126,14 +126,14 @@ fn describe(
         Rehearsal { message, author, signing_fault: signing_fault.as_deref(), readers }
     });
 
-    // Acceptance judges the recipients of each domain together, and the fault of a copy refuses no message.
-    let at_acceptance = |r: &Reader<'_>| r.is_shown.then(|| mail.recipients[r.index].mailbox.domain());
-    let applied = accept([&hoped, &feared].map(|one| (one, one.outcomes(at_acceptance))), out)?;
-
     let at_delivery = |r: &Reader<'_>| {
         let to = &mail.recipients[r.index];
         Some((to.mailbox.domain(), r.is_shown, flow.route_of(to.number).map(|route| &route.rule)))
     };
+    // The fault of a copy refuses no message.
+    let at_acceptance = |r: &Reader<'_>| at_delivery(r).filter(|_| r.is_shown);
+    let applied = accept([&hoped, &feared].map(|one| (one, one.outcomes(at_acceptance))), out)?;
+
     let [best, worst] = [&hoped, &feared].map(|one| BTreeMap::from_iter(one.outcomes(at_delivery)).into_values());
     for (reader, (best, worst)) in hoped.readers.iter().zip(best.zip(worst)) {
         let delivery = &mut out.deliveries[mail.recipients[reader.index].number as usize];

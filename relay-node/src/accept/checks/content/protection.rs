@@ -72,7 +72,7 @@ impl Protection {
         Self {
             protector: protector.clone(),
             copies: outbound.split_off(|number| envelope.is_copy(number)),
-            messages: outbound.by_destination(),
+            messages: outbound.by_destination(envelope.flow.as_deref()),
         }
     }
 
