@@ -48,17 +48,18 @@ impl ContentReads {
         Ok(found)
     }
 
-    /// Returns the variables with their values. `fields` has a value for each of `self.fields`.
-    pub(super) fn variables(&self, fields: &[&str], size: u64) -> Vec<(String, Value)> {
-        let fields = self.fields.iter().zip(fields).map(|(name, text)| (variable(name), Value::from(*text)));
-        let size = Value::Int(i64::try_from(size).unwrap_or(i64::MAX));
-        let size = self.has_size.then(|| (SIZE.to_owned(), size));
+    /// Returns the variables with their values. `fields` has an entry for each of `self.fields`. What is not known is
+    /// left out, so the condition fails unless the other side of an `&&` or `||` decides it.
+    pub(super) fn variables(&self, fields: &[Option<&str>], size: Option<u64>) -> Vec<(String, Value)> {
+        let fields = self.fields.iter().zip(fields).filter_map(|(name, text)| Some((variable(name), (*text)?.into())));
+        let size = size.filter(|_| self.has_size).map(|size| i64::try_from(size).unwrap_or(i64::MAX));
+        let size = size.map(|size| (SIZE.to_owned(), Value::Int(size)));
         fields.chain(size).collect()
     }
 
     /// Returns the variables for a message without any field.
     pub(super) fn samples(&self) -> Vec<(String, Value)> {
-        self.variables(&vec![""; self.fields.len()], 1)
+        self.variables(&vec![Some(""); self.fields.len()], Some(1))
     }
 
     fn field(&mut self, name: &str) -> Expr {

@@ -105,7 +105,7 @@ impl Selector {
         let facts = Facts::of_addresses(listener_role, &from, to);
         let addresses = Addresses::alone(policy, &from, to);
         let pending = self.select(&facts, &Findings::default(), &addresses);
-        pending.is_some_and(|pending| self.holds(&pending, &[], 0, &[]) == Ok(true))
+        pending.is_some_and(|pending| self.holds(&pending, &[], None, &[]) == Ok(true))
     }
 
     /// Returns what `if` needs of a recipient, or `None` if `to` does not match it.
@@ -125,12 +125,12 @@ impl Selector {
         both.map_or(0, |(condition, values)| condition.cost() * values.address_count() as u64)
     }
 
-    /// Evaluates `if`. `fields` has one value for each of [`Self::fields`].
+    /// Evaluates `if`. `fields` has one entry for each of [`Self::fields`].
     pub(crate) fn holds(
         &self,
         pending: &Pending,
-        fields: &[&str],
-        size: u64,
+        fields: &[Option<&str>],
+        size: Option<u64>,
         results: &[(&str, &str)],
     ) -> Result<bool, String> {
         let (Some(condition), Some(values)) = (self.0.condition(), &pending.values) else {

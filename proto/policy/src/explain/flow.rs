@@ -1,4 +1,4 @@
-//! Evaluates Flow rules for `policy explain`. No lookups are made, and a rule that reads something
+//! Evaluates Flow rules for `policy explain`. No lookups are made, and a rule whose result depends on something
 //! that the question leaves open is listed as not asked.
 use super::{Explanation, Fact, Given, Question, Refusal, Source, access, protection::domains_of};
 use crate::{Action, Draft, Facts, FlowRule, Match, PolicySnapshot, Rewrite};
@@ -33,12 +33,19 @@ pub(super) fn matches(
     for candidate in policy.flow_candidates(facts, &findings, draft) {
         let rule = candidate.rule();
         let by = || Source::of_rule("Flow", rule.key());
-        if let Some((fact, what)) = unknown(rule, facts, given) {
-            out.note(fact, what, by());
+        // Submissions are not checked.
+        if facts.submitter.is_none() && rule.selector().lacks_result(&given.results) {
+            out.note(Fact::Results, "checks of the message", by());
             continue;
         }
-        let found = candidate.evaluate(&given.message, &given.results);
-        matches.extend(found.map_err(|why| Refusal::new(&why.reply(), by()))?);
+        let missing = given.is_header_complete.then_some("");
+        match candidate.evaluate_known(&given.message, missing, given.message.size, &given.results) {
+            Ok(found) => matches.extend(found),
+            Err(why) => {
+                let what = unknown(rule, given).ok_or_else(|| Refusal::new(&why.reply(), by()))?;
+                out.note(Fact::Message, what, by());
+            }
+        }
     }
     Ok(matches)
 }
@@ -58,17 +65,13 @@ pub(super) fn rewrite(
     (!is_withheld).then_some(rewrite)
 }
 
-/// Names something that the rule reads and that is not given.
-fn unknown(rule: &FlowRule, facts: &Facts<'_>, given: &Given<'_>) -> Option<(Fact, String)> {
-    // Submissions are not checked.
-    if facts.submitter.is_none() && rule.selector().lacks_result(&given.results) {
-        return Some((Fact::Results, "checks of the message".to_owned()));
-    }
+/// Names a part of the message that the rule reads and that is not given.
+fn unknown(rule: &FlowRule, given: &Given<'_>) -> Option<String> {
     if rule.reads_size() && given.message.size.is_none() {
-        return Some((Fact::Message, "the size".to_owned()));
+        return Some("the size".to_owned());
     }
     let is_unknown = |name: &&String| !given.is_header_complete && !given.message.has_field(name);
-    Some((Fact::Message, format!("the {} field", rule.fields().iter().find(is_unknown)?)))
+    Some(format!("the {} field", rule.fields().iter().find(is_unknown)?))
 }
 
 /// Lists those actions of a rule that take effect.

@@ -62,13 +62,13 @@ impl ReceivedMessage {
     }
 
     /// Returns every way to choose one value for each of `names`, or `None` if there are too many.
-    /// A missing field has one empty value.
-    fn combinations(&self, names: &[String]) -> Option<Vec<Vec<&str>>> {
+    /// A field that is not recorded has the value `missing`.
+    fn combinations<'a>(&'a self, names: &[String], missing: Option<&'a str>) -> Option<Vec<Vec<Option<&'a str>>>> {
         let mut all = vec![Vec::new()];
         for name in names {
-            let values: Vec<&str> = match self.fields.get(name) {
-                Some(values) => values.iter().map(String::as_str).collect(),
-                None => vec![""],
+            let values: Vec<_> = match self.fields.get(name) {
+                Some(values) => values.iter().map(|value| Some(value.as_str())).collect(),
+                None => vec![missing],
             };
             if all.len() * values.len() > MAX_COMBINATIONS {
                 return None;
@@ -147,10 +147,20 @@ impl Candidate {
     /// repeated, it suffices that the condition holds for one of them, because mail programs
     /// disagree on which they show.
     pub fn evaluate(&self, message: &ReceivedMessage, results: &[(&str, &str)]) -> Result<Option<Match>, Undecided> {
+        self.evaluate_known(message, Some(""), message.size.or(Some(0)), results)
+    }
+
+    /// Like [`Self::evaluate`], with the value of the fields that `message` lacks, and its size. It fails if the result
+    /// depends on one of these that is `None`.
+    pub(crate) fn evaluate_known(
+        &self,
+        message: &ReceivedMessage,
+        missing: Option<&str>,
+        size: Option<u64>,
+        results: &[(&str, &str)],
+    ) -> Result<Option<Match>, Undecided> {
         let rule = &self.rule;
-        let combinations = message.combinations(rule.fields());
-        let combinations = combinations.ok_or(Undecided::RepeatedFields)?;
-        let size = message.size.unwrap_or(0);
+        let combinations = message.combinations(rule.fields(), missing).ok_or(Undecided::RepeatedFields)?;
         let mut recipients: Option<Vec<u32>> = None;
         for (pending, positions) in &self.groups {
             for fields in &combinations {

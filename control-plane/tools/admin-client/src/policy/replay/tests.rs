@@ -151,3 +151,16 @@ fn a_fact_that_may_have_decided_before_the_change_does_makes_the_mail_count_apar
     let submission = message("app", "ann@law.example", &[("y@far.example", "")]);
     assert_eq!(counts(SITE, &locked_out, submission), (0, 1));
 }
+
+#[test]
+fn a_rule_counts_if_the_subject_decides_it_whatever_the_other_fields_are() {
+    let policy = |otherwise: &str| {
+        format!(
+            "{SITE}kind: Protection\nname: law.example\nencrypt: {{ lookUp: false{otherwise} }}\n---\nkind: Flow\nname: f\n\
+             rules: [{{ name: r, if: \"header('X-A') == 'b' || subject.contains('[secure]')\", encrypt: required }}]"
+        )
+    };
+    let sent = message("app", "ann@law.example", &[("pat@home.example", "")]);
+    let tagged = v1::MessageSummary { subject: "[secure]".into(), ..sent };
+    assert_eq!(counts(&policy(", otherwise: pickup"), &policy(""), tagged), (1, 0));
+}
