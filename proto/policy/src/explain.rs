@@ -277,6 +277,8 @@ fn rehearse(
     let keeper = draft.manifest_keeper();
     out.proof_manifest = keeper.map(|m| source(policy.domains().key_of(m), "proofManifest"));
     out.webhooks = crate::webhook::explain(policy, client.submitter);
+    let own_count = draft.recipients().len();
+    add_others(policy, client, given, &mut draft);
 
     let mut envelope = draft.to_envelope(policy);
     let matches = flow::matches(policy, question, &facts, given, &draft, out)?;
@@ -316,5 +318,15 @@ fn rehearse(
     }
     providers::explain(policy, client.submitter, out);
     let applied = protection::explain(policy, &draft, (author, &authors), given, &mut envelope, out)?;
+    out.deliveries.drain(own_count..draft.recipients().len());
     content::explain(policy, &draft, given, &applied, out)
+}
+
+/// Adds those of the other recipients that the policy admits.
+fn add_others(policy: &PolicySnapshot, client: Client<'_>, given: &Given<'_>, draft: &mut Draft) {
+    let admitted = given.others.iter().flat_map(|other| policy.admit_unverified(client.role(), other));
+    for (recipient, _) in admitted.flat_map(|taken| directory::expand(policy, client.role(), taken, given)) {
+        // One that does not fit is refused alone.
+        let _ = draft.add(policy, recipient, &RcptParameters::default());
+    }
 }

@@ -5,6 +5,7 @@ use crate::{
     decision::{Content, Formats},
 };
 use sealane_records::v1::ProtectionDocument;
+use sealane_types::Mailbox;
 use serde::{Serialize, Serializer};
 use std::{borrow::Borrow, collections::BTreeMap, fmt, ops::Deref};
 
@@ -14,6 +15,8 @@ pub struct Given<'a> {
     pub message: ReceivedMessage,
     /// Whether a field that `message` lacks is absent, and not unknown.
     pub is_header_complete: bool,
+    /// Further recipients, who may share a content with the one in question. Their deliveries are not described.
+    pub others: Vec<Mailbox>,
     /// Whether [`Question::user`](super::Question::user) is a Submitter that the client has proved to be, in
     /// whichever way.
     pub is_identified: bool,

@@ -65,11 +65,16 @@ pub(super) fn of<'a>(message: &'a v1::MessageSummary, policy: &PolicySnapshot) -
         user: Some(message.submitter.clone()).filter(|name| !name.is_empty() && !is_by_network),
         listener: reception.and_then(|r| Listener::from_name(&r.listener)),
     };
+    // Only the recipients of a submission in one domain decide on each other's encryption.
+    let others = |to: &Mailbox| {
+        let shares = |other: &&Mailbox| !message.submitter.is_empty() && *other != to && other.domain() == to.domain();
+        named.iter().filter(shares).cloned().collect()
+    };
     named
-        .into_iter()
+        .iter()
         .map(|to| Mail {
-            question: question(to),
-            given: given.clone(),
+            question: question(to.clone()),
+            given: Given { others: others(to), ..given.clone() },
             was_refused,
             accepted_by: reception.map_or(&[], |r| &r.access_rules),
         })

@@ -164,3 +164,20 @@ fn a_rule_counts_if_the_subject_decides_it_whatever_the_other_fields_are() {
     let tagged = v1::MessageSummary { subject: "[secure]".into(), ..sent };
     assert_eq!(counts(&policy(", otherwise: pickup"), &policy(""), tagged), (1, 0));
 }
+
+#[test]
+fn a_recipient_is_judged_with_those_who_share_its_content() {
+    let key = rcgen::KeyPair::generate().unwrap();
+    let mut sam = rcgen::CertificateParams::default();
+    sam.subject_alt_names = vec![rcgen::SanType::Rfc822Name("sam@lab.example".try_into().unwrap())];
+    let certificate = sam.self_signed(&key).unwrap().pem();
+    let documents = |separately: bool| {
+        let encrypt = format!("prefer: '*', lookUp: false, separately: {separately}, certificates: {certificate:?}");
+        let yaml = format!("{SITE}kind: Protection\nname: law.example\nencrypt: {{ {encrypt} }}");
+        sealane_policy::parse_with_passwords(yaml, "t").unwrap().0
+    };
+    let both = [message("app", "ann@law.example", &[("sam@lab.example", ""), ("kim@lab.example", "")])];
+    let replay = compare(documents(true), documents(false), &both, &LearntKeys::new(), 1_800_000_000).unwrap();
+    let groups = Vec::from_iter(replay.groups.iter().map(|g| format!("{} -> {}: {}", g.before, g.after, g.example.to)));
+    assert_eq!(groups, ["encrypted -> in clear: sam@lab.example"]);
+}
