@@ -88,6 +88,7 @@ impl PolicySnapshot {
             // 5.2.4 is "mailing list expansion problem" (RFC 3463 section 3.3).
             Reply::new(550, (5, 2, 4), format!("Alias {named} {e}"))
         })?;
+        mailboxes.iter().filter(|mailbox| **mailbox != named).try_for_each(|m| self.refuse_reply_address(m))?;
         Ok(AcceptedRecipient { named, mailboxes })
     }
 

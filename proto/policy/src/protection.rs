@@ -10,7 +10,7 @@ mod yaml;
 pub(crate) use lint::hints;
 pub(crate) use private_keys::keep_key;
 pub use reply_address::ReplyAddress;
-pub(crate) use reply_address::is_reply_address;
+pub use reply_address::is_reply_address;
 pub use smime::{SmimeEntry, smime_entries, smime_keys};
 pub(crate) use yaml::YamlProtection;
 

@@ -189,6 +189,16 @@ async fn a_member_of_a_group_is_owed_the_same_while_the_directory_is_down() {
 }
 
 #[tokio::test]
+async fn a_copy_for_a_reply_address_is_not_sent() {
+    let relay = Relay::start(|_| {}).await;
+    let address = "reply=k3xq7w2m=home.example=pat@old.example";
+    let rule = format!("kind: Flow\nname: copy\nrules: [{{ name: r, listener: submission, copyTo: '{address}' }}]");
+    relay.apply_yaml(&format!("{SITE}\n---\n{rule}"));
+    let queued = submit(&relay, &[PIA], "Subject: x").await.queued.unwrap();
+    assert_eq!(clear_and_stopped(&relay, &queued).await, (vec![PIA.to_owned()], vec![address.to_owned()]));
+}
+
+#[tokio::test]
 async fn our_results_field_claims_nothing_that_is_only_planned() {
     let relay = Relay::start(|_| {}).await;
     let [ann, pia] = [ANN, PIA].map(Identity::new);

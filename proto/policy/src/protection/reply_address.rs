@@ -69,7 +69,8 @@ fn refusal() -> Reply {
     Reply::new(
         550,
         (5, 7, 1),
-        "This reply address takes mail only from the address that got the answer, through its own mail server",
+        "This reply address takes mail only from the address that got the answer, through its own mail server, \
+         and only while its domain takes answers",
     )
 }
 
@@ -135,7 +136,7 @@ impl PolicySnapshot {
 }
 
 /// Whether `address` has the whole form of a reply address.
-pub(crate) fn is_reply_address(address: &Mailbox) -> bool {
+pub fn is_reply_address(address: &Mailbox) -> bool {
     parse(address).is_some()
 }
 
@@ -147,7 +148,8 @@ mod tests {
 
     fn policy(pickup: &str) -> PolicySnapshot {
         let yaml = format!(
-            "kind: Domain\nname: clinic.example\nrecipientDelimiter: +\naliases: {{ away: x@far.example }}\n---\n\
+            "kind: Domain\nname: clinic.example\nrecipientDelimiter: +\n\
+             aliases: {{ away: x@far.example, patient: reply=k3xq7w2m=home.example=pat@old.example }}\n---\n\
              kind: Domain\nname: klinik.example\naliasOf: clinic.example\n---\n\
              kind: Protection\nname: clinic.example\nencrypt: {{ otherwise: pickup }}\npickup: {pickup}\n"
         );
@@ -200,6 +202,12 @@ mod tests {
                 assert_eq!(admit(&format!("{other}@far.example")), None, "{other}");
             }
         }
+    }
+
+    #[test]
+    fn an_alias_does_not_lead_to_a_reply_address() {
+        let admitted = policy("{}").admit_recipient(ListenerRole::Submission, &mailbox("patient@clinic.example"), 0);
+        assert_eq!(admitted, Err(refusal()));
     }
 
     #[test]

@@ -77,6 +77,10 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         let number = recipient.number;
         let named = &recipient.mailbox;
         let outcome = |status, text: &str| HopFailure::own(status, text).for_recipient(number);
+        // A rule or a directory may have named one, and only the reply of its author is encrypted.
+        if !lease.envelope.submitter.is_empty() && sealane_policy::is_reply_address(named) {
+            return Some(outcome((5, 7, 1), "a reply address gets no copies and no mail for a group"));
+        }
         if let Some(refusal) = lease.plan.as_ref()?.refusal(number) {
             let EnhancedStatus(_, subject, detail) = refusal.enhanced.parse().unwrap_or(EnhancedStatus(5, 7, 1));
             return Some(outcome((5, subject, detail), &refusal.text));
