@@ -170,21 +170,28 @@ async fn no_signature_is_made_inside_encryption_of_another_format() {
 async fn a_member_of_a_group_is_owed_the_same_while_the_directory_is_down() {
     let relay = Relay::start(|_| {}).await;
     let board = "board@law.example";
-    for member in [BOB, MAX] {
-        relay.apply_yaml(&format!(
-            "{}kind: Domain\nname: law.example\nrecipients: {{ directory: corp }}\n---\n\
-             kind: Submitter\nname: alice\nnetworks: 192.0.2.1\nsenders: '*'\n---\n\
-             kind: Flow\nname: f\nrules: [{{ name: r, listener: submission, copyTo: [{member}, {board}] }}]\n---\n\
-             kind: Protection\nname: law.example\nencrypt: {{ require: {board}, certificates: {:?} }}",
-            DIRECTORY.replace("dc=law", &format!("dc={}", &member[..3])),
-            Identity::new(member).certificate
-        ));
-        let queued = submit(&relay, &["pat@far.example"], "Subject: x").await.queued.unwrap();
+    let pat = "pat@far.example";
+    for (member, is_copied) in [(BOB, true), (MAX, true), (PIA, false)] {
+        let (to, copy) = if is_copied { (vec![pat], member) } else { (vec![pat, member], board) };
+        let policy = |recipients: &str| {
+            format!(
+                "{}kind: Domain\nname: law.example\nrecipients: {recipients}\n---\n\
+                 kind: Submitter\nname: alice\nnetworks: 192.0.2.1\nsenders: '*'\n---\n\
+                 kind: Flow\nname: f\nrules: [{{ name: r, listener: submission, copyTo: [{copy}, {board}] }}]\n---\n\
+                 kind: Protection\nname: law.example\nencrypt: {{ require: {board}, lookUp: false, certificates: {:?} }}",
+                DIRECTORY.replace("dc=law", &format!("dc={}", &member[..3])),
+                Identity::new(member).certificate
+            )
+        };
+        relay.apply_yaml(&policy("{ directory: corp }"));
+        let queued = submit(&relay, &to, "Subject: x").await.queued.unwrap();
         relay.list(BOB, &[BOB]);
         let (clear, stopped) = clear_and_stopped(&relay, &queued).await;
-        assert!(clear == ["pat@far.example"] && stopped.contains(&member.to_owned()), "{clear:?} {stopped:?}");
+        assert!(clear == [pat] && stopped.contains(&member.to_owned()), "{clear:?} {stopped:?}");
         relay.list(board, &[member]);
-        assert_eq!(clear_and_stopped(&relay, &queued).await, (vec!["pat@far.example".to_owned()], Vec::new()));
+        assert_eq!(clear_and_stopped(&relay, &queued).await, (vec![pat.to_owned()], Vec::new()));
+        relay.apply_yaml(&policy("any"));
+        assert_eq!(clear_and_stopped(&relay, &queued).await, (vec![pat.to_owned()], vec![board.to_owned()]));
     }
 }
 

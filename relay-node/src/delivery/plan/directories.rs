@@ -1,13 +1,14 @@
 //! Completes the plan of a message: asks directories about the recipients that the cluster has added.
 use crate::{
     delivery::{engine::DeliveryEngine, report::ledger::Ledger},
+    protection::OutboundMessage,
     queue::lease::{ControlPlane, Deferral, DeliveryResult, HopFailure, Lease, LeasedRecipient, RecipientOutcome},
 };
 use sealane_directory::NotExpanded;
-use sealane_policy::PolicySnapshot;
-use sealane_runtime::blocking;
+use sealane_policy::{DirectoryPaths, FinalRecipient, Mail, Members, PolicySnapshot};
+use sealane_runtime::{blocking, world::now_ms};
 use sealane_types::EnhancedStatus;
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 const NO_ANSWER: &str = "the directory does not answer";
 
@@ -41,18 +42,27 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     /// Gives the recipients of `lease` what they are owed as members of the groups that are still unresolved, which may
     /// be in other leases. If a directory cannot say who those are, takes out and defers those who may be among them.
     async fn add_memberships(&self, lease: &mut Lease, policy: &PolicySnapshot) -> Vec<RecipientOutcome> {
-        // The sender's own recipients outside the directories' domains do not wait for a copy.
+        if lease.unresolved.is_empty() || !policy.may_tighten_members(&lease.mail()) {
+            return Vec::new();
+        }
+        let with_keys = blocking::in_place(|| self.encrypted_as_members(lease, policy));
+        // The sender's own recipients outside the directories' domains wait for a copy only if they have keys.
         let may_be_member = |r: &LeasedRecipient| {
             let is_copy = lease.envelope.flow.as_ref().is_some_and(|flow| flow.is_copy(r.number));
-            (is_copy || policy.domains().directory_of(&r.mailbox).is_some())
+            (is_copy || policy.domains().directory_of(&r.mailbox).is_some() || with_keys.contains(&r.number))
                 && !lease.plan.as_ref().is_some_and(|plan| plan.requires_encryption(r.number))
         };
         let (members, others): (Vec<_>, Vec<_>) = lease.envelope.recipients.iter().cloned().partition(may_be_member);
-        if members.is_empty() || lease.unresolved.is_empty() || !policy.may_tighten_members(&lease.mail()) {
+        if members.is_empty() {
             return Vec::new();
         }
         let mut groups = Vec::new();
         for group in &lease.unresolved {
+            // Once its directory has left the policy, nobody can say who is not a member.
+            if policy.domains().directory_of(&group.mailbox).is_none() {
+                groups.push(assumed_members(policy, group, &members));
+                continue;
+            }
             match self.acceptor.directories.members(policy, &group.mailbox).await {
                 Ok(found) => groups.push((group.clone(), found)),
                 Err(NotExpanded::Refused(_)) => {}
@@ -65,6 +75,14 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         }
         lease.plan = Some(Arc::new(blocking::in_place(|| policy.plan_with_members(&lease.mail(), groups))));
         Vec::new()
+    }
+
+    /// Returns the recipients of `lease` who have keys in the policy, and would need them as members of its groups.
+    fn encrypted_as_members(&self, lease: &Lease, policy: &PolicySnapshot) -> BTreeSet<u32> {
+        let groups = lease.unresolved.iter().map(|group| assumed_members(policy, group, &lease.envelope.recipients));
+        let plan = policy.plan_with_members(&lease.mail(), groups.collect());
+        let outbound = OutboundMessage::new(policy, &Mail { stored: Some(&plan), ..lease.mail() });
+        outbound.iter().flat_map(|all| self.protector.with_given_keys(policy, all, now_ms() / 1000)).collect()
     }
 
     /// Returns the outcome of a recipient, or `None` if the message is to be delivered to it.
@@ -107,4 +125,14 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             Err(NotExpanded::Unavailable) => Some(outcome((4, 3, 0), NO_ANSWER)),
         }
     }
+}
+
+/// Returns `group` as if these `recipients` were its members.
+fn assumed_members(
+    policy: &PolicySnapshot,
+    group: &FinalRecipient,
+    recipients: &[LeasedRecipient],
+) -> (FinalRecipient, Members) {
+    let mailboxes = recipients.iter().map(|r| r.mailbox.clone()).collect();
+    (group.clone(), policy.members(&group.mailbox, mailboxes, DirectoryPaths::NONE))
 }
