@@ -54,6 +54,7 @@ async fn no_repair_moves_a_field_into_the_body_that_must_not_leave() {
             ("From ann Mon\r\nTo: a,\r\n b,\r\nc\r\nresent-BCC : d\r\n", 4, "the Resent-Bcc field"),
             ("To: a\r\n\u{feff}Bcc: b\r\n\r\n", 2, "the Bcc field"),
             ("\u{feff}To: a\r\nBcc: b,\r\nc\r\n\r\n", 3, "the rest of the Bcc field"),
+            ("Bcc: a@x.example\r\n, b@x.example\r\n\r\n", 2, "the rest of the Bcc field"),
             ("b\r\nX-Sealane-Tenant-Secret: s\r\n\r\n", 1, "the X-Sealane-Tenant-Secret field"),
             ("b\r\nCertified-Delivery: request\r\n\r\n", 1, "the Certified-Delivery field"),
             ("X-Sealane-Broken-Line: 7\r\n\r\nb\r\nBcc: c\r\n", 7, "the Bcc field"),
@@ -86,6 +87,9 @@ async fn no_repair_takes_protection_or_a_hold_from_a_message() {
             assert_refused(&relay, &by_sendmail, 2, what).await;
         }
     }
+    for rest in ["[secure]\r\n\r\ntext\r\n", "and long\r\n=?utf-8?Q?=5Bsecure=5D?=\r\nTo: a\r\n"] {
+        assert_refused(&relay, &format!("Subject: long\r\n{rest}"), 2, "f/must").await;
+    }
 }
 
 #[tokio::test]
@@ -95,6 +99,8 @@ async fn other_text_is_still_repaired_and_forwarded_mail_is_left_alone() {
     for (to, above, text) in [
         (PIA, "Subject: s", "Disk full: sda\r\nSubject: [copy]\r\nFrom: bob@shop.example\r\n"),
         (PIA, "Subject: s", "Hello\r\n\r\nBcc: b\r\nSubject: [secure]\r\n"),
+        (PIA, "Subject: s", "Use [secure]\r\n"),
+        (PIA, "Subject: s", "Hello\r\nUse [secure]\r\n\r\nBye\r\n"),
         (PIA, "Subject: [hold]", "Hello\r\nSubject: Re: [hold]\r\n"),
         ("x@far.example", "Subject: s", "Hello\r\nFrom: bob@law.example\r\n"),
     ] {

@@ -25,7 +25,7 @@ use crate::{
     failure::{Exit, Failure},
 };
 use authors::Authority;
-use sealane_message::{BROKEN_LINE_FIELD, Field, Header};
+use sealane_message::{BROKEN_LINE_FIELD, Field};
 use sealane_types::{MAX_RECIPIENTS, Mailbox, Notify, Returned};
 use serde::{Deserialize, Serialize};
 use std::{io, path::Path};
@@ -135,7 +135,7 @@ pub(crate) fn compose(
         let domain = site.config.domain.0.as_str();
         content.extend(format!("Message-ID: <{seconds}.{id}@{domain}>\r\n").bytes());
     }
-    match broken.filter(|line| line.cut_bcc.is_some() || Header::parse(body).as_bytes().contains(&b':')) {
+    match broken.filter(|line| line.cut_bcc.is_some() || lines::may_concern_rules(&fields, body)) {
         Some(line) => {
             content.extend(format!("{BROKEN_LINE_FIELD}: {}\r\n\r\n", line.number).bytes());
             // The field stays with the rest of its list, so that the message is refused for it.

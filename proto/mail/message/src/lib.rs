@@ -45,5 +45,7 @@ pub use field::{Field, Fields, unfold};
 pub use field_text::decode_field_text;
 pub use header::{Header, Limits, TooLarge};
 pub use line::{Line, MAX_NAME_BYTES};
-pub use repair::{BCC_FIELDS, BROKEN_LINE_FIELD, BrokenLine, broken_line_refusal, byte_order_mark};
+pub use repair::{
+    BCC_FIELDS, BROKEN_LINE_FIELD, BrokenLine, broken_line_refusal, byte_order_mark, continues_address_list,
+};
 pub use scanner::{Event, Scanner};

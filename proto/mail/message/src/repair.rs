@@ -2,7 +2,7 @@
 //!
 //! A header ends at its first empty line. A repair inserts one before the *broken line*, which is the first that is no
 //! field. Whatever stands between the two is *displaced* into the body, where nothing removes it and no rule reads it.
-use crate::{Field, Header, Line};
+use crate::{Field, Header, Line, MAX_NAME_BYTES};
 
 /// The fields that name blind-copy recipients.
 pub const BCC_FIELDS: [&str; 2] = ["Bcc", "Resent-Bcc"];
@@ -18,7 +18,7 @@ pub struct BrokenLine<'a> {
     pub number: usize,
     /// The offset of its first byte.
     pub offset: usize,
-    /// The Bcc field directly above it, if that ends in a comma. The line then names blind-copy recipients.
+    /// The Bcc field directly above it, if the line [continues its list](continues_address_list).
     pub cut_bcc: Option<Field<'a>>,
 }
 
@@ -31,7 +31,9 @@ impl<'a> Header<'a> {
         (!rest.is_empty()).then(|| BrokenLine {
             number: memchr::memchr_iter(b'\n', above).count() + 1,
             offset,
-            cut_bcc: last.filter(|field| field.is_bcc() && field.value().trim_ascii_end().ends_with(b",")),
+            cut_bcc: last.filter(|field| {
+                field.is_bcc() && continues_address_list(field.value().trim_ascii_end().ends_with(b","), rest)
+            }),
         })
     }
 }
@@ -41,6 +43,11 @@ impl Field<'_> {
     pub fn is_bcc(&self) -> bool {
         BCC_FIELDS.iter().any(|name| self.value_if_resembles(name).is_some())
     }
+}
+
+/// Whether the line at the start of `text` belongs to the list of addresses above it, which may end in a comma.
+pub fn continues_address_list(ends_in_comma: bool, text: &[u8]) -> bool {
+    ends_in_comma || text.iter().take(MAX_NAME_BYTES).take_while(|byte| **byte != b'\n').any(|byte| *byte == b'@')
 }
 
 /// Returns the length of the byte order mark before the first field of a message, which a repair drops, or 0. Returns

@@ -35,6 +35,14 @@ impl ReceivedMessage {
         self.add_field(name, &sealane_message::decode_field_text(value));
     }
 
+    /// Appends to each recorded subject a further line, which is as the message has it.
+    pub fn continue_subject(&mut self, line: &[u8]) {
+        let line = sealane_message::decode_field_text(line);
+        if let Some(values) = self.fields.get_mut("subject") {
+            *values = values.iter().map(|value| comparable(&format!("{value} {line}"))).collect();
+        }
+    }
+
     /// Whether both messages have the same values in the field `name`, which must be in lower case.
     pub fn agrees_with(&self, other: &Self, name: &str) -> bool {
         self.fields.get(name) == other.fields.get(name)

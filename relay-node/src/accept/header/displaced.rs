@@ -3,12 +3,38 @@ use sealane_message::{Event, Fields, MAX_NAME_BYTES, Scanner};
 
 /// The maximum size of the collected fields, in bytes. The text around them may have any size.
 const MAX_BYTES: usize = 64 << 10;
+/// The maximum size of the text that may continue a field, in bytes.
+const MAX_WRAPPED_BYTES: usize = 2 << 10;
 
 /// A streaming reader that keeps the fields with certain names, up to the first empty line.
 #[derive(Debug)]
 pub(in crate::accept) struct DisplacedFields {
     scanner: Scanner,
     kept: KeptFields,
+    wrapped: WrappedText,
+}
+
+/// The lines that a program may have wrapped without folding white space: those above the first field, or a single one
+/// above the empty line. Any others are the text of a message that lacks its empty line.
+#[derive(Debug, Default)]
+struct WrappedText {
+    bytes: Vec<u8>,
+    lines: usize,
+    /// Whether they are such lines. It is `None` until what follows them has arrived.
+    is_wrapped: Option<bool>,
+}
+
+impl WrappedText {
+    fn record(&mut self, event: Event<'_>) {
+        match event {
+            _ if self.is_wrapped.is_some() => {}
+            Event::Name([]) => self.lines += 1,
+            Event::Name(_) => self.is_wrapped = Some(true),
+            Event::End => self.is_wrapped = Some(self.lines == 1),
+            Event::Value(bytes) if self.bytes.len() + bytes.len() > MAX_WRAPPED_BYTES => self.is_wrapped = Some(false),
+            Event::Value(bytes) => self.bytes.extend_from_slice(bytes),
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -24,11 +50,20 @@ struct KeptFields {
 impl DisplacedFields {
     pub(in crate::accept) fn new<'a>(names: impl Iterator<Item = &'a str>) -> Self {
         let names = names.map(str::to_owned).collect();
-        Self { scanner: Scanner::default(), kept: KeptFields { names, bytes: Vec::new(), current: 0, is_wanted: None } }
+        let kept = KeptFields { names, bytes: Vec::new(), current: 0, is_wanted: None };
+        Self { scanner: Scanner::default(), kept, wrapped: WrappedText::default() }
     }
 
     pub(in crate::accept) fn push(&mut self, bytes: &[u8]) {
-        self.scanner.push(bytes, |event| self.kept.record(event));
+        self.scanner.push(bytes, |event| {
+            self.wrapped.record(event);
+            self.kept.record(event);
+        });
+    }
+
+    /// Returns the first lines, if they may be the rest of a field above them.
+    pub(in crate::accept) fn wrapped_text(&self) -> Option<Vec<u8>> {
+        (self.wrapped.is_wrapped == Some(true)).then(|| self.wrapped.bytes.clone())
     }
 
     /// Returns the fields as a header, or `None` if they exceed [`MAX_BYTES`].

@@ -17,7 +17,9 @@
 use super::authserv_id;
 use bytes::{Buf, Bytes, BytesMut};
 use memchr::memchr;
-use sealane_message::{BCC_FIELDS, BROKEN_LINE_FIELD, Fields, Line, MAX_NAME_BYTES, byte_order_mark};
+use sealane_message::{
+    BCC_FIELDS, BROKEN_LINE_FIELD, Fields, Line, MAX_NAME_BYTES, byte_order_mark, continues_address_list,
+};
 use sealane_ses::PARAMETER_FIELDS;
 use std::{mem, sync::Arc};
 
@@ -45,8 +47,8 @@ pub(crate) struct HeaderFilter {
     lines: usize,
     /// The field in which `sendmail` names the line of its repair, as captured so far.
     reported_repair: Vec<u8>,
-    /// Whether the last line belongs to a removed field, and ends in a comma.
-    is_in_bcc_list: bool,
+    /// The last visible byte of the last line, if that belongs to a removed field.
+    bcc_end: Option<u8>,
     /// The number of the line at which we or `sendmail` have ended the header.
     pub(super) broken_line: Option<usize>,
     /// Whether that line continues the list in a Bcc field.
@@ -96,7 +98,7 @@ impl HeaderFilter {
             missing_author: None,
             lines: 0,
             reported_repair: Vec::new(),
-            is_in_bcc_list: false,
+            bcc_end: None,
             broken_line: None,
             cuts_bcc: false,
         }
@@ -199,7 +201,7 @@ impl HeaderFilter {
     /// Records what is needed of the next bytes of a line, which may end with them.
     fn capture(&mut self, action: LineAction, bytes: &[u8]) {
         if let Some(last) = bytes.trim_ascii_end().last() {
-            self.is_in_bcc_list = action == LineAction::Remove && *last == b',';
+            self.bcc_end = (action == LineAction::Remove).then_some(*last);
         }
         let unfolded = bytes.strip_suffix(b"\n").unwrap_or(bytes);
         let (captured, bytes, limit) = match (action, &mut self.ses_fields) {
@@ -219,7 +221,7 @@ impl HeaderFilter {
             self.broken_line = Fields::new(&self.reported_repair).next().and_then(|field| field.text().parse().ok());
         } else {
             self.broken_line = Some(self.lines + 1);
-            self.cuts_bcc = self.is_in_bcc_list;
+            self.cuts_bcc = self.bcc_end.is_some_and(|end| continues_address_list(end == b',', start));
             added.push_str("\r\n");
         }
         added
@@ -253,7 +255,9 @@ impl HeaderFilter {
             _ => {}
         }
         if self.missing_author.is_some() && Line::classify(start)? == Line::Malformed {
-            return Some(Position::Body);
+            // Only the whole line shows whether it continues a Bcc field.
+            let is_incomplete = self.bcc_end.is_some() && may_wait && !start.contains(&b'\n');
+            return (!is_incomplete).then_some(Position::Body);
         }
         let blind: &[&str] = if self.blind_copies { &BCC_FIELDS } else { &[] };
         let removed = blind.iter().map(|name| (*name, LineAction::Remove));
@@ -359,6 +363,7 @@ mod tests {
             ("\u{feff}Bcc: a\r\nFrom: b\r\n\r\n", "From: b\r\n\r\n"),
             ("\u{feff}Hello\r\n", "From: s\r\n\r\n\u{feff}Hello\r\n"),
             ("Bcc: a,\r\n b, \r\nc\r\n", "From: s\r\n\r\nc\r\n"),
+            ("Bcc:\r\nAnn <a@b>\r\n", "From: s\r\n\r\nAnn <a@b>\r\n"),
             ("Bcc: a,\r\nCc: b,\r\nc\r\n", "Cc: b,\r\nFrom: s\r\n\r\nc\r\n"),
         ] {
             assert_eq!(left(repairing, text), expected);

@@ -6,10 +6,12 @@ use sealane_message::{BrokenLine, Field, Header, Limits, Line, byte_order_mark};
 const HEADER_LIMITS: Limits = Limits { max_bytes: 256 << 10, max_fields: 10_000 };
 
 /// Ends each line with CRLF. A bare CR or a NUL, which SMTP cannot carry, becomes a space. Fields are checked
-/// afterwards, so neither can hide one.
+/// afterwards, so neither can hide one. In a message without any other line end, a CR is one.
 pub(super) fn repair(input: &[u8]) -> Vec<u8> {
     let mut text = Vec::with_capacity(input.len() + input.len() / 16);
-    for mut line in input.split_inclusive(|b| *b == b'\n') {
+    let is_message = matches!(Line::classify(input), Some(Line::Field { .. }));
+    let end = if is_message && !input.trim_ascii_end().contains(&b'\n') { b'\r' } else { b'\n' };
+    for mut line in input.split_inclusive(|b| *b == end) {
         while let [rest @ .., b'\r' | b'\n'] = line {
             line = rest;
         }
@@ -42,4 +44,11 @@ pub(super) fn split(text: &[u8]) -> Result<Split<'_>, Failure> {
         .map_err(|_| Exit::DataErr.because("the header exceeds 256 KiB or 10,000 fields"))?;
     let broken = broken.map(|line| BrokenLine { number: line.number + usize::from(is_separator), ..line });
     Ok(Split { fields: header.fields().collect(), body, broken })
+}
+
+/// Whether the text that a repair has `displaced` may have a field, or be the last line of the subject among `fields`.
+pub(super) fn may_concern_rules(fields: &[Field<'_>], displaced: &[u8]) -> bool {
+    let header = Header::parse(displaced);
+    let is_last_line = header.fields().count() == 1 && header.as_bytes().len() < displaced.len();
+    header.as_bytes().contains(&b':') || (is_last_line && fields.iter().any(|field| field.is("Subject")))
 }

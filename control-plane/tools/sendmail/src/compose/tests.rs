@@ -1,6 +1,7 @@
 //! What becomes of the arguments and the input of a call.
 use super::*;
 use crate::envelope::{Refusal, Uid};
+use sealane_message::Header;
 
 const CONFIG: &str = "relays: [mx.a.example]\ndomain: a.example\nlocalNames: [old.a.example]\n\
                       senders: { www-data: [shop@a.example, '@shop.example'] }";
@@ -92,6 +93,10 @@ fn a_broken_line_above_fields_is_reported_and_one_above_bcc_is_refused() {
         ("\u{feff}Cc: a,\nb\nBcc: c\n", Some(2), true),
         (">From ann\nBcc: c\n", Some(1), true),
         ("Cc: a\nBcc: b,\nc\n\ntext\n", Some(3), true),
+        ("Bcc:\nc@far.example\n\ntext\n", Some(2), true),
+        ("Cc: a,\rb\rBcc: c\r\rtext\r", Some(2), true),
+        ("Subject: a\n[secure]\n\ntext\n", Some(2), false),
+        ("Subject: a\ntext\n", None, false),
         ("Cc: a\nBcc: b\nHello\n\nBcc: text\n", None, false),
         ("X-Sealane-Broken-Line: 1\n\nBcc: text\n", None, false),
     ] {

@@ -33,9 +33,13 @@ impl Run {
             return Ok(());
         };
         let too_many = || refusal(cx, summary, TOO_MANY_FIELDS);
+        let wrapped = displaced.wrapped_text();
         let displaced = displaced.finish().ok_or_else(too_many)?;
-        if displaced.is_empty() {
+        if displaced.is_empty() && wrapped.is_none() {
             return Ok(());
+        }
+        if let Some(text) = wrapped {
+            self.message.continue_subject(&text);
         }
         let names = guarded_names(&self.candidates);
         self.field_bytes += fields::read(&displaced, &names, &mut self.message).map_err(|_| too_many())?;
