@@ -22,7 +22,10 @@ pub fn decode_field_text(value: &[u8]) -> String {
         // A word without an end must not swallow the next one. This also keeps the search linear.
         let limit = starts.peek().map_or(value.len(), |next| next.offset + 1);
         let rest = value.get(word.text_offset..limit).unwrap_or_default();
-        let (Some(plain), Some(length)) = (value.get(plain_from..word.offset), memmem::find(rest, b"?=")) else {
+        // A program that limits the length of a value cuts off the end of its last word.
+        let is_cut = || limit == value.len() && !rest.trim_ascii_end().contains(&b' ');
+        let length = memmem::find(rest, b"?=").or_else(|| is_cut().then_some(rest.len()));
+        let (Some(plain), Some(length)) = (value.get(plain_from..word.offset), length) else {
             continue;
         };
         // White space between encoded-words is not part of the text (section 6.2).
@@ -35,7 +38,7 @@ pub fn decode_field_text(value: &[u8]) -> String {
         }
         charset = word.charset;
         (word.decode)(rest.split_at(length).0, &mut pending);
-        plain_from = word.text_offset + length + 2;
+        plain_from = value.len().min(word.text_offset + length + 2);
     }
     push_converted(charset, &mut pending, &mut text);
     push_plain(value.split_at(plain_from).1, &mut text);
@@ -116,14 +119,18 @@ fn decode_quoted(mut encoded: &[u8], out: &mut Vec<u8>) {
     }
 }
 
-/// Moves decoded `bytes` to the end of `text`. An unknown character set is read as UTF-8.
+/// Moves decoded `bytes` to the end of `text`. Programs label any bytes as ASCII, so that is read as UTF-8. So is a
+/// character set that has no converter, without the zeros that UTF-32 has between ASCII characters.
 fn push_converted(charset: &[u8], bytes: &mut Vec<u8>, text: &mut String) {
     if bytes.is_empty() {
         return;
     }
-    match charset_decoder(charset) {
-        Some(convert) => text.push_str(&convert(bytes)),
-        None => text.push_str(&String::from_utf8_lossy(bytes)),
+    let is_mislabelled = charset.eq_ignore_ascii_case(b"us-ascii") && str::from_utf8(bytes).is_ok();
+    let converted = charset_decoder(charset).filter(|_| !is_mislabelled).map(|convert| convert(bytes));
+    // The Encoding Standard turns a whole text in ISO-2022-KR or HZ into one replacement character.
+    match converted.filter(|converted| converted != "\u{fffd}") {
+        Some(converted) => text.push_str(&converted),
+        None => text.extend(String::from_utf8_lossy(bytes).chars().filter(|c| *c != '\0')),
     }
     bytes.clear();
 }
@@ -155,6 +162,9 @@ mod tests {
             (b"=??q?=5Ba?= =?x-new*de?q?=5D?=", "[a]"),
             (b"=?utf-8?q?f=C3?= =?UTF-8?b?vHI?= =?latin1?q?=FC?=", "f\u{fc}r\u{fc}"),
             (b"=?utf-16?b?/v8AYQ?= =?utf-16?b?/v8AYg?=", "ab"),
+            (b"=?utf-8?Q?=5Bsecure=5D", "[secure]"),
+            (b"=?us-ascii?Q?f=C3=BCr?= =?US-ASCII?x", "f\u{fc}r =?US-ASCII?x"),
+            (b"=?hz-gb-2312?Q?~{=3Da~}[a]?= =?utf-32be?B?AAAAYg==?=", "~{=a~}[a]b"),
             (b"=?utf-8?b?open =?utf-8?b?YQ?=?x?q?b?=", "=?utf-8?b?open a?x?q?b?="),
         ] {
             assert_eq!(decode_field_text(value), expected);
@@ -165,7 +175,7 @@ mod tests {
     #[test]
     fn words_that_never_end_stay_text_at_linear_cost() {
         for shape in ["=?a?q?x", "=?a", "=?a?b?x?"] {
-            let value = [shape, " "].concat().repeat(500_000);
+            let value = [shape, " "].concat().repeat(500_000) + "x";
             assert!(decode_field_text(value.as_bytes()) == value, "{shape}");
         }
     }
