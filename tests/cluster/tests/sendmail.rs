@@ -156,6 +156,13 @@ async fn sendmail_keeps_mail_while_the_relay_is_down_and_submits_it_once() -> Re
         Ok(())
     })
     .await?;
+    for (flags, exit_code) in [(&[][..], 0), (&["--strict"], 1)] {
+        let mut doctor = machine.cluster.layout.admin();
+        doctor.env("SEALANE_SENDMAIL_SOCKET", machine.folder.join("socket"));
+        let output = doctor.args(["doctor", "--no-dns"]).args(flags).output()?;
+        let is_named = String::from_utf8_lossy(&output.stdout).contains("1 message is kept as refused");
+        ensure!(is_named && output.status.code() == Some(exit_code), "{output:?}");
+    }
     machine.send(&["--delete", "refused"], "", 0)?;
     machine.mailq_shows("Mail queue is empty").await?;
     machine.cluster.pass()

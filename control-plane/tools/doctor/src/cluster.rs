@@ -60,7 +60,7 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
         }
     };
     // Ask concurrently, because a node that hangs costs each of these a timeout.
-    let (nodes, reports, held, routes, timestamps, jump, relays, mut appendix, bounces, revisions, policy) = tokio::join!(
+    let (nodes, reports, held, routes, timestamps, jump, relays, mut appendix, bounces, revisions, expiry, policy) = tokio::join!(
         Box::pin(cluster.first_node_list()),
         Box::pin(cluster.peer_reports()),
         Box::pin(held::check(cluster)),
@@ -71,6 +71,7 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
         Box::pin(capacity::check(cluster)),
         Box::pin(lost_bounces::check(cluster)),
         Box::pin(stale_policy::fetch(cluster)),
+        Box::pin(held::check_expiry(cluster)),
         Box::pin(current_within(cluster, NODE_TIMEOUT))
     );
     let (held, held_mail_gaps) = held;
@@ -104,6 +105,7 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
     appendix.extend(identities::check(&view, members, &relays, now_ms()));
     appendix.extend(bounces);
     appendix.extend(stale_policy::check(&revisions, &relays));
+    appendix.extend(expiry);
     ClusterReport { findings: all, policy, held_mail_gaps, relays, appendix }
 }
 

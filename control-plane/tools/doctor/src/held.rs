@@ -1,6 +1,9 @@
-//! Checks for mail that the cluster itself has put on hold.
-use super::{Finding, warn};
+//! Checks for mail that the cluster itself has put on hold, and for other held mail that is about to expire.
+use super::{Finding, relay_health::printable, warn};
+use sealane_admin_client::text::date;
 use sealane_cluster_admin::{Cluster, NODE_TIMEOUT};
+use sealane_runtime::world::now_ms;
+use sealane_types::DAY_MS;
 use sealane_wire::{
     RELAY_DEATH_HOLD,
     v1::{self, queued_recipient::Reason},
@@ -8,6 +11,10 @@ use sealane_wire::{
 
 /// Maximum number of held messages that are listed individually for one cause.
 const MAX_LISTED_MESSAGES: usize = 20;
+/// The number of the oldest held messages whose expiry is examined.
+const MAX_EXAMINED_MESSAGES: usize = 1000;
+/// How long before its expiry held mail is a finding, in milliseconds. That covers a weekend.
+const EXPIRY_MARGIN_MS: u64 = 3 * DAY_MS;
 const SUBJECT: &str = "held mail";
 const LIST: &str = "sealane queue list --reason held";
 
@@ -90,13 +97,51 @@ async fn search(cluster: &Cluster, cause: HoldCause) -> Result<(Vec<Finding>, Op
     // Filter here as well, because older nodes ignore the conditions on the hold.
     let filter = cause.filter();
     let is_held = |m: &_| cause.recipient(m).is_some();
-    let search = cluster.find_queued(&filter, MAX_LISTED_MESSAGES + 1, is_held);
+    let page = find(cluster, &filter, MAX_LISTED_MESSAGES + 1, is_held).await?;
+    Ok((evaluate(cause, &page.messages), page.gaps))
+}
+
+async fn find(
+    cluster: &Cluster,
+    filter: &v1::ListQueueRequest,
+    limit: usize,
+    is_wanted: impl Fn(&v1::QueuedMessage) -> bool + Sync,
+) -> Result<v1::QueuePage, String> {
     // Allow twice the per-node timeout, because the search may spend one on an unresponsive node.
-    match tokio::time::timeout(2 * NODE_TIMEOUT, search).await {
-        Ok(Ok(reply)) => Ok((evaluate(cause, &reply.messages), reply.gaps)),
-        Ok(Err(e)) => Err(e.to_string()),
+    match tokio::time::timeout(2 * NODE_TIMEOUT, cluster.find_queued(filter, limit, is_wanted)).await {
+        Ok(found) => found.map_err(|e| e.to_string()),
         Err(_) => Err("no answer".to_owned()),
     }
+}
+
+/// Returns a warning if mail that a rule, a filter or an operator has held is about to expire. A search that fails
+/// gives none, because [`check`] reports that.
+pub(super) async fn check_expiry(cluster: &Cluster) -> Option<Finding> {
+    let filter = v1::ListQueueRequest { reason: Reason::Held.into(), ..Default::default() };
+    let page = find(cluster, &filter, MAX_EXAMINED_MESSAGES, |_| true).await.ok()?;
+    expiring(&page.messages, now_ms())
+}
+
+fn expiring(messages: &[v1::QueuedMessage], now_ms: u64) -> Option<Finding> {
+    let is_held = |r: &&v1::QueuedRecipient| {
+        r.reason_kind() == Reason::Held && r.known_hold_cause() == v1::queued_recipient::HoldCause::None
+    };
+    let due = messages.iter().filter_map(|message| {
+        let first = message.recipients.iter().filter(is_held).min_by_key(|r| r.expires_at_ms)?;
+        // Under a short lifetime, a hold must not be a finding from its first moment.
+        let margin_ms = EXPIRY_MARGIN_MS.min(first.expires_at_ms.checked_sub(message.accepted_at_ms)? / 2);
+        (first.expires_at_ms <= now_ms + margin_ms).then_some((message, first))
+    });
+    let due: Vec<_> = due.collect();
+    let (message, first) = due.iter().min_by_key(|(_, first)| first.expires_at_ms)?;
+    let count = match due.len() {
+        1 => "1 message is".to_owned(),
+        count if messages.len() < MAX_EXAMINED_MESSAGES => format!("{count} messages are"),
+        count => format!("at least {count} messages are"),
+    };
+    let at = date(first.expires_at_ms);
+    let text = format!("{count} about to expire\nthe first is {} at {at}: {:?}", message.id, printable(&first.reason));
+    Some(warn(SUBJECT, text, format!("release or delete each of them. To list them: {LIST}")))
 }
 
 fn evaluate(cause: HoldCause, messages: &[v1::QueuedMessage]) -> Vec<Finding> {
@@ -129,6 +174,22 @@ mod tests {
         assert_eq!(findings.len(), 1);
         assert_eq!(findings[0].text, format!("B from <ann@a.example> is {DEATHS}"));
         assert!(findings[0].help.ends_with("sealane queue release B"));
+    }
+
+    #[test]
+    fn held_mail_is_a_finding_in_its_last_three_days_but_not_in_the_first_half_of_its_life() {
+        let held = |id, reason, lifetime_days: u64| {
+            let mut held = message(id, reason);
+            held.recipients[0].set_reason_kind(Reason::Held);
+            held.recipients[0].expires_at_ms = lifetime_days * DAY_MS;
+            held
+        };
+        let all = [held("A", "held by Flow/f: r", 30), held("B", "held by an operator", 2), held("C", DEATHS, 1)];
+        let text = |now_ms| expiring(&all, now_ms).map(|finding| finding.text).unwrap_or_default();
+        assert_eq!(text(DAY_MS - 1), "");
+        let first = "about to expire\nthe first is B at 1970-01-03T00:00:00Z: \"held by an operator\"";
+        assert_eq!(text(27 * DAY_MS - 1), format!("1 message is {first}"));
+        assert_eq!(text(27 * DAY_MS), format!("2 messages are {first}"));
     }
 
     #[test]

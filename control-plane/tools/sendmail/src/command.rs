@@ -95,10 +95,17 @@ pub async fn run(program: Program, arguments: &[OsString]) -> u8 {
     }
 }
 
+/// Returns the path in an environment variable. The caller may set it, because this process has no privileges to lend.
+fn path(variable: &str, default: &str) -> PathBuf {
+    std::env::var_os(variable).unwrap_or_else(|| default.into()).into()
+}
+
+pub(crate) fn socket_path() -> PathBuf {
+    path("SEALANE_SENDMAIL_SOCKET", DEFAULT_SOCKET)
+}
+
 async fn execute(mode: Mode) -> Result<(), Failure> {
-    // The caller may set these, because this process has no privileges to lend.
-    let path = |variable, default: &str| PathBuf::from(std::env::var_os(variable).unwrap_or_else(|| default.into()));
-    let socket = path("SEALANE_SENDMAIL_SOCKET", DEFAULT_SOCKET);
+    let socket = socket_path();
     let load = || Config::load(&path("SEALANE_SENDMAIL_CONFIG", config::DEFAULT_PATH));
     match mode {
         Mode::Help => print(format!("{USAGE}\n").as_bytes()),
@@ -125,6 +132,19 @@ async fn execute(mode: Mode) -> Result<(), Failure> {
 
 /// Sends a request to the service, and prints its reply.
 async fn ask(socket: &Path, request: &Request, content: &[u8]) -> Result<(), Failure> {
+    match call_service(socket, request, content, SERVICE_TIMEOUT).await? {
+        (Success::Listing(messages), _) => print(listing::render(&messages).as_bytes()),
+        (Success::Done, content) => print(&content),
+    }
+}
+
+/// Sends a request to the service, and returns its reply with the content.
+pub(crate) async fn call_service(
+    socket: &Path,
+    request: &Request,
+    content: &[u8],
+    timeout: Duration,
+) -> Result<(Success, Vec<u8>), Failure> {
     let limits = FrameLimits { head: u32::MAX.into(), content: u32::MAX.into() };
     let exchange = async {
         let mut stream = UnixStream::connect(socket).await?;
@@ -132,13 +152,10 @@ async fn ask(socket: &Path, request: &Request, content: &[u8]) -> Result<(), Fai
         let _ = protocol::write(&mut stream, request, content).await;
         protocol::read::<Reply>(&mut stream, limits).await
     };
-    let (reply, content) = within(SERVICE_TIMEOUT, exchange).await.map_err(|error: ReadError| {
+    let (reply, content) = within(timeout, exchange).await.map_err(|error: ReadError| {
         Exit::TempFail.because(format!("no reply from the spool at {}: {error}", socket.display()))
     })?;
-    match reply? {
-        Success::Listing(messages) => print(listing::render(&messages).as_bytes()),
-        Success::Done => print(&content),
-    }
+    Ok((reply?, content))
 }
 
 fn print(bytes: &[u8]) -> Result<(), Failure> {

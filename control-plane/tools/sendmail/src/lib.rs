@@ -16,6 +16,7 @@
 //! - Nothing in the aliases file is run or written to.
 #![forbid(unsafe_code)]
 
+mod backlog;
 mod command;
 mod compose;
 mod config;
@@ -27,5 +28,6 @@ mod relay;
 mod service;
 mod spool;
 
+pub use backlog::{SpoolState, Spooled, spooled};
 pub use command::{Program, USAGE, run};
 pub use config::DEFAULT_PATH as CONFIG_PATH;

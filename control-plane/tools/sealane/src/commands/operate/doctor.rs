@@ -8,6 +8,7 @@ mod pickup;
 mod processes;
 mod report;
 mod sockets;
+mod spool;
 mod telemetry;
 
 use crate::{
@@ -30,6 +31,9 @@ pub(crate) struct DoctorArgs {
     /// Skip the DNS checks.
     #[arg(long)]
     no_dns: bool,
+    /// Exit with 1 on a warning too.
+    #[arg(long)]
+    strict: bool,
     /// The DNS server to query, as address:port. Default: this machine's name servers.
     #[arg(long, value_name = "ADDRESS", conflicts_with = "no_dns")]
     name_server: Option<SocketAddr>,
@@ -117,7 +121,8 @@ pub(crate) async fn run(args: &DoctorArgs, connection: &Connection, output: Outp
         all.extend(configuration::check(configuration::RELAY_NODE, &args.relay_node));
         all.extend(Box::pin(hooks::probe(&relay.checks)).await);
     }
-    all.finish()
+    all.extend(spool::check().await);
+    all.finish(if args.strict { Severity::Warn } else { Severity::Fail })
 }
 
 /// Reads a configuration file if it exists. A read or parse error is added to `findings`.

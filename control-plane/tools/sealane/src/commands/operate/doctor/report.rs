@@ -33,13 +33,13 @@ impl Report {
         }
     }
 
-    /// Prints what has not been printed yet. Fails if a check has failed.
-    pub(super) fn finish(self) -> anyhow::Result<()> {
+    /// Prints what has not been printed yet. Fails if a finding has at least the severity `fatal`.
+    pub(super) fn finish(self, fatal: Severity) -> anyhow::Result<()> {
         let all = &self.findings;
         if !self.is_live {
             show(all, self.output);
         }
-        let failed = all.iter().filter(|f| f.severity == Severity::Fail).count();
+        let failed = all.iter().filter(|f| f.severity >= fatal).count();
         ensure!(failed == 0, "{failed} of {} checks failed", all.len());
         Ok(())
     }

@@ -1,0 +1,71 @@
+//! Checks the spool of `sendmail` on this machine. Programs such as cron believe that its mail has been sent.
+use super::{Finding, warn};
+use crate::output::{date, now_ms};
+use sealane_sendmail::{SpoolState, Spooled};
+use sealane_types::sanitize;
+
+const SUBJECT: &str = "spool";
+/// How long a message may wait without a warning, in milliseconds. That covers the restart of a relay node.
+const MAX_WAIT_MS: u64 = 10 * 60 * 1000;
+/// Maximum length of a relay's reply in a finding, in bytes.
+const MAX_REASON_BYTES: usize = 400;
+
+pub(super) async fn check() -> Vec<Finding> {
+    match sealane_sendmail::spooled().await {
+        Ok(messages) => evaluate(&messages, now_ms()),
+        Err(cause) => {
+            let help = "cron and other programs cannot send mail. Read: journalctl -u sealane-sendmail -n 50";
+            vec![warn(SUBJECT, cause, help)]
+        }
+    }
+}
+
+/// Returns one finding for each state in which mail is stuck. `messages` are the oldest first.
+fn evaluate(messages: &[Spooled], now_ms: u64) -> Vec<Finding> {
+    let is_stuck = |m: &&Spooled| m.state != SpoolState::Waiting || m.arrived_ms + MAX_WAIT_MS <= now_ms;
+    let finding = |state| {
+        let mut stuck = messages.iter().filter(|m| m.state == state).filter(is_stuck);
+        let oldest = stuck.next()?;
+        let since = date(oldest.arrived_ms);
+        let (what, help) = match state {
+            SpoolState::Waiting => (
+                format!("deferred, the oldest since {since}"),
+                "start a relay node, or correct /etc/sealane/sendmail.yaml; then: sendmail -q",
+            ),
+            SpoolState::Refused => (
+                format!("kept as refused, the oldest since {since}"),
+                "mailq lists them. Correct the cause, and run sendmail --retry refused, or else --delete refused",
+            ),
+            SpoolState::Unreadable => ("unreadable".to_owned(), "check the disk; to remove one: sendmail --delete ID"),
+        };
+        let count = match stuck.count() + 1 {
+            1 => "1 message is".to_owned(),
+            count => format!("{count} messages are"),
+        };
+        // The quotes show where the relay's words end, so that they cannot pose as our advice.
+        let reason = sanitize(oldest.reason.as_bytes(), MAX_REASON_BYTES);
+        Some(warn(SUBJECT, format!("{count} {what}\n{}: {reason:?}", oldest.id), help))
+    };
+    [SpoolState::Waiting, SpoolState::Refused, SpoolState::Unreadable].into_iter().filter_map(finding).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn deferred_mail_is_a_finding_after_ten_minutes_and_refused_mail_at_once() {
+        let message =
+            |id: &str, state, arrived_ms| Spooled { id: id.into(), state, arrived_ms, reason: "no\r\n→ x".into() };
+        let all = [
+            message("a", SpoolState::Waiting, 0),
+            message("b", SpoolState::Waiting, 60_000),
+            message("c", SpoolState::Refused, 120_000),
+        ];
+        let texts = |now_ms| evaluate(&all, now_ms).into_iter().map(|finding| finding.text).collect::<Vec<_>>();
+        let refused = "1 message is kept as refused, the oldest since 1970-01-01T00:02:00Z\nc: \"no????? x\"";
+        assert_eq!(texts(MAX_WAIT_MS - 1), [refused]);
+        let deferred = "2 messages are deferred, the oldest since 1970-01-01T00:00:00Z\na: \"no????? x\"";
+        assert_eq!(texts(MAX_WAIT_MS + 60_000), [deferred, refused]);
+    }
+}
