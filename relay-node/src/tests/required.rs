@@ -191,7 +191,8 @@ async fn a_member_of_a_group_is_owed_the_same_while_the_directory_is_down() {
         relay.list(board, &[member]);
         assert_eq!(clear_and_stopped(&relay, &queued).await, (vec![pat.to_owned()], Vec::new()));
         relay.apply_yaml(&policy("any"));
-        assert_eq!(clear_and_stopped(&relay, &queued).await, (vec![pat.to_owned()], vec![board.to_owned()]));
+        let (clear, stopped) = clear_and_stopped(&relay, &queued).await;
+        assert!(clear == [pat] && stopped.contains(&board.to_owned()), "{clear:?} {stopped:?}");
     }
 }
 

@@ -12,6 +12,17 @@ use std::{collections::BTreeSet, sync::Arc};
 
 const NO_ANSWER: &str = "the directory does not answer";
 
+/// Whether every recipient of `lease` is to be delivered to as it stands.
+pub(super) fn is_complete(lease: &Lease) -> bool {
+    lease.plan.as_ref().is_none_or(|plan| plan.unresolved.is_empty() && plan.refused.is_empty())
+        && !lease.envelope.recipients.iter().any(|recipient| is_stray_reply_address(lease, recipient))
+}
+
+/// Whether a rule or a directory has added a reply address to a submission. Only its author's reply is encrypted.
+fn is_stray_reply_address(lease: &Lease, recipient: &LeasedRecipient) -> bool {
+    !lease.envelope.submitter.is_empty() && sealane_policy::is_reply_address(&recipient.mailbox)
+}
+
 impl<C: ControlPlane> DeliveryEngine<C> {
     /// Reports the unresolved recipients that a directory replaces, or about which it cannot answer, and those that
     /// were refused after their 250. Returns the lease for the others, with what they are owed as members of those.
@@ -95,8 +106,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         let number = recipient.number;
         let named = &recipient.mailbox;
         let outcome = |status, text: &str| HopFailure::own(status, text).for_recipient(number);
-        // A rule or a directory may have named one, and only the reply of its author is encrypted.
-        if !lease.envelope.submitter.is_empty() && sealane_policy::is_reply_address(named) {
+        if is_stray_reply_address(lease, recipient) {
             return Some(outcome((5, 7, 1), "a reply address gets no copies and no mail for a group"));
         }
         if let Some(refusal) = lease.plan.as_ref()?.refusal(number) {

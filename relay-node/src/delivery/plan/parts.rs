@@ -1,7 +1,7 @@
 //! The delivery of a lease whose recipients cannot share a transaction, because Flow rules have
 //! given some of them another route or added them as copies, because only some get an SRS sender, an
 //! encrypted blind copy, or the message decrypted.
-use super::{flow, srs};
+use super::{directories, flow, srs};
 use crate::{
     delivery::{
         engine::{DeliveryEngine, Ended},
@@ -22,7 +22,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         clock: &LeaseClock,
         ledger: &Ledger,
     ) -> Result<Option<Vec<Lease>>, Ended> {
-        if lease.plan.as_ref().is_none_or(|p| p.unresolved.is_empty() && p.refused.is_empty()) {
+        if directories::is_complete(lease) {
             let parts = self.split(lease, clock).await?;
             return Ok(Some(parts).filter(|parts| !parts.is_empty()));
         }
