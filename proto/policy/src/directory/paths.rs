@@ -24,6 +24,11 @@ impl DirectoryPaths {
         Self { listings, addresses: path.len(), by_recipient: [(named.to_string(), path)].into() }
     }
 
+    /// Returns the paths as if a directory had listed these `mailboxes` as the members of `group`.
+    pub fn assumed(group: &Mailbox, mailboxes: Vec<Mailbox>) -> Self {
+        Self::new(group, Vec::new(), vec![(group.clone(), Listing { mailboxes, ..Listing::default() })])
+    }
+
     /// Adds the paths of a further recipient. Returns false, and adds nothing, if there is no room.
     #[must_use]
     pub fn try_add(&mut self, other: Self) -> bool {

@@ -143,6 +143,7 @@ fn assumed_members(
     group: &FinalRecipient,
     recipients: &[LeasedRecipient],
 ) -> (FinalRecipient, Members) {
-    let mailboxes = recipients.iter().map(|r| r.mailbox.clone()).collect();
-    (group.clone(), policy.members(&group.mailbox, mailboxes, DirectoryPaths::NONE))
+    let mailboxes = Vec::from_iter(recipients.iter().map(|r| r.mailbox.clone()));
+    let paths = DirectoryPaths::assumed(&group.mailbox, mailboxes.clone());
+    (group.clone(), policy.members(&group.mailbox, mailboxes, &paths))
 }
