@@ -25,6 +25,7 @@ mod evidence;
 mod letters;
 mod members;
 mod metrics;
+mod monitoring;
 pub mod node;
 mod policy_view;
 pub mod processor;

@@ -1,5 +1,6 @@
 //! Prometheus metrics of a control-plane node. Labels come from closed sets, or are the names of
 //! policy documents.
+mod findings;
 pub(crate) mod replicas;
 mod submitters;
 mod webhooks;
@@ -112,6 +113,7 @@ sealane_runtime::metric_set! {
         "sealane_watched_oldest_age_seconds" => watched_oldest_seconds: Family<DestinationLabel, Gauge>,
     } with {
         pub(crate) submitters: SubmitterMetrics,
+        pub(crate) findings: findings::FindingMetrics,
         replicas: replicas::ReplicaMetrics,
         pub(crate) webhooks: webhooks::WebhookMetrics,
     }

@@ -23,12 +23,14 @@
 //!   charged to the budget until it is sent.
 
 mod call_out;
+pub(crate) mod direct;
 mod engine;
 mod limits;
 mod plan;
 mod prepare;
 mod queue_control;
 mod report;
+mod routes;
 mod run;
 mod send;
 #[cfg(test)]

@@ -1,8 +1,12 @@
 //! Tells the control plane what `sealane doctor` cannot see from outside: whether this relay
-//! validates DNSSEC, which directories, hooks and links fail for it, and when its identity expires.
+//! validates DNSSEC, which directories, hooks, callouts and links fail for it, and when its identity expires.
 use crate::{
     accept::Acceptor,
     resolve::{Dnssec, Resolver},
+};
+use prometheus_client::{
+    encoding::EncodeLabelSet,
+    metrics::{family::Family, gauge::Gauge},
 };
 use sealane_client::{DeliverClient, HealthClient, Members};
 use sealane_directory::DirectoryFailure;
@@ -25,6 +29,32 @@ const MAX_FAILURES: usize = 16;
 /// Maximum length of a text in a report, in bytes.
 const MAX_TEXT_BYTES: usize = 400;
 
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct ServiceLabel {
+    service: &'static str,
+}
+
+sealane_runtime::metric_set! {
+    /// The failures in a report, for sites that are watched by alerts.
+    #[derive(Debug, Clone)]
+    pub(crate) struct HealthMetrics {
+        /// Services whose latest call has failed, by service: callout, directory or hook
+        "sealane_relay_failing_services" => failing: Family<ServiceLabel, Gauge>,
+    }
+}
+
+impl HealthMetrics {
+    fn set_failing(&self, report: &v1::RelayReport) {
+        for (service, count) in [
+            ("callout", report.callout_failures.len()),
+            ("directory", report.directory_failures.len()),
+            ("hook", report.hook_failures.len()),
+        ] {
+            self.failing.get_or_create(&ServiceLabel { service }).set(i64::try_from(count).unwrap_or(i64::MAX));
+        }
+    }
+}
+
 /// The task that reports, with the parts of the relay that it observes.
 pub(crate) struct HealthReporter {
     pub(crate) hostname: String,
@@ -34,6 +64,7 @@ pub(crate) struct HealthReporter {
     pub(crate) members: Members,
     pub(crate) deliver: DeliverClient,
     pub(crate) identity: Identity,
+    pub(crate) metrics: HealthMetrics,
     pub(crate) policy: watch::Receiver<Option<Arc<PolicySnapshot>>>,
 }
 
@@ -43,6 +74,7 @@ impl HealthReporter {
         let mut sent: Option<(v1::RelayReport, Instant)> = None;
         loop {
             let report = self.observe().await;
+            self.metrics.set_failing(&report);
             let is_known = sent.as_ref().is_some_and(|(last, at)| *last == report && at.elapsed() < REPEAT_INTERVAL);
             if !is_known && client.report(&report).await {
                 sent = Some((report, Instant::now()));
@@ -66,7 +98,10 @@ impl HealthReporter {
             cause: bounded(&failure.cause),
             ..failure
         });
+        let callouts = self.acceptor.callouts.failures().into_iter().take(MAX_FAILURES);
+        let callouts = callouts.map(|failure| v1::CalloutFailure { cause: bounded(&failure.cause), ..failure });
         v1::RelayReport {
+            callout_failures: callouts.collect(),
             relay: String::new(),
             processes: 0,
             hook_failures: hooks.collect(),

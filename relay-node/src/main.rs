@@ -27,14 +27,20 @@ struct Arguments {
     /// or with 64 and the error. It is safe beside a running node.
     #[arg(long)]
     check: bool,
+    /// Deliver one notice from standard input without the cluster, and start nothing. `sealane notices run` uses it.
+    #[arg(long, conflicts_with = "check")]
+    deliver_notice: bool,
 }
 
 fn main() -> ExitCode {
     sealane_runtime::panics::abort_unless_contained();
-    let Arguments { config, name, check } = Arguments::parse();
+    let Arguments { config, name, check, deliver_notice } = Arguments::parse();
     let rename = |c: &mut RelayNodeConfig| c.rename(name);
     if check {
         return sealane_runtime::process::check("relay-node", &config, rename, check_files);
+    }
+    if deliver_notice {
+        return sealane_runtime::process::run("relay-node", &config, rename, |_| Ok(()), node::deliver_notice);
     }
     sealane_runtime::process::run("relay-node", &config, rename, check_files, node::run)
 }

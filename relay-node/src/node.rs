@@ -3,11 +3,13 @@ mod certificates;
 mod cluster;
 mod files;
 mod listeners;
+mod notice;
 mod readiness;
 mod services;
 mod tasks;
 
 pub use files::check_files;
+pub use notice::deliver_notice;
 
 use crate::{
     config::RelayNodeConfig,

@@ -52,7 +52,7 @@ mod tests {
     }
 
     /// A viewer can only query: it changes nothing and reads no message content. An administrator
-    /// may do everything that a viewer may.
+    /// may do everything that a viewer may. `Monitoring` itself confines its changes to the timers' identities.
     #[test]
     fn a_viewer_only_looks() {
         const QUESTIONS: [&str; 7] = ["Cluster", "Find", "Get", "History", "List", "Show", "Summarize"];
@@ -60,7 +60,7 @@ mod tests {
         for (path, roles) in ROLES {
             let method = path.rsplit('/').next().unwrap_or_default();
             if roles.contains(&Viewer) {
-                assert!(looks(method) && roles.contains(&Admin), "{path}");
+                assert!((looks(method) || path.contains(".Monitoring/")) && roles.contains(&Admin), "{path}");
             }
         }
     }
@@ -84,12 +84,17 @@ mod tests {
     }
 
     #[test]
-    fn a_backup_job_only_finds_the_nodes_and_exports() {
+    fn a_backup_job_only_finds_the_nodes_exports_and_records_its_result() {
         let rules = ROLES.iter().filter(|(_, roles)| roles.contains(&Backup));
         let may: Vec<&str> = rules.map(|(path, _)| *path).collect();
         assert_eq!(
             may,
-            ["/sealane.v1.Admin/ListNodes", "/sealane.v1.Backup/Export", "/sealane.v1.Pki/ListRevokedNodes"]
+            [
+                "/sealane.v1.Admin/ListNodes",
+                "/sealane.v1.Backup/Export",
+                "/sealane.v1.Monitoring/PutObservation",
+                "/sealane.v1.Pki/ListRevokedNodes"
+            ]
         );
     }
 

@@ -3,7 +3,7 @@ use crate::{Answers, CallError, Cluster, NODE_TIMEOUT, NodeChannel};
 use sealane_wire::v1::{self, admin_client::AdminClient};
 use std::{
     cmp::Reverse,
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
 };
 use tonic::{Response, Status};
 
@@ -36,19 +36,11 @@ pub fn merge_failing_routes(replies: Vec<v1::ListFailingRoutesReply>) -> (Vec<v1
             continue;
         }
         examined.extend(reply.shards);
-        for mut route in reply.routes {
-            let key = (route.document.clone(), route.served, route.cause);
-            if let Some(known) = routes.remove(&key) {
-                route.waiting += known.waiting;
-                route.destinations.extend(known.destinations);
-                route.destinations.sort_unstable();
-                route.destinations.dedup();
-                if known.failed_at_ms > route.failed_at_ms {
-                    route.failed_at_ms = known.failed_at_ms;
-                    route.failure = known.failure;
-                }
+        for route in reply.routes {
+            match routes.entry(route.key()) {
+                Entry::Vacant(entry) => drop(entry.insert(route)),
+                Entry::Occupied(mut entry) => entry.get_mut().add(route),
             }
-            routes.insert(key, route);
         }
     }
     let mut routes: Vec<_> = routes.into_values().collect();

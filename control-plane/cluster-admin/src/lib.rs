@@ -37,6 +37,7 @@ mod gateway;
 mod history;
 mod learnt_keys;
 mod members;
+mod observations;
 mod preflight;
 mod queue;
 mod reachability;

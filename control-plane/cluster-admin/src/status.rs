@@ -164,6 +164,11 @@ impl Survey {
         known.map(|n| (n.address.clone(), n.status.identity_expires_ms)).collect()
     }
 
+    /// Returns each node's id, the address at which it has answered, and the one that its configuration advertises.
+    pub fn addresses(&self) -> Vec<(u64, String, String)> {
+        self.nodes.iter().map(|n| (n.status.answered_by, n.address.clone(), n.status.advertised.clone())).collect()
+    }
+
     /// Returns a group that has a majority of running replicas in sync only together with `node`.
     pub fn group_that_needs(&self, node: u64) -> Option<v1::GroupStatus> {
         let answered = self.answered();

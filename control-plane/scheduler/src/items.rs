@@ -1,5 +1,5 @@
 //! Storage for the queued items, with one timer per item.
-use crate::{blocks::Blocks, bloom_filter::BloomFilter, destination::Ticket, mail::Traits, names::Name};
+use crate::{Trouble, blocks::Blocks, bloom_filter::BloomFilter, destination::Ticket, mail::Traits, names::Name};
 use sealane_types::{MessageId, ShardId};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -20,6 +20,7 @@ pub(crate) struct Item {
     pub(crate) priority: i8,
     pub(crate) bloom_filter: BloomFilter,
     pub(crate) uneven: bool,
+    pub(crate) trouble: Trouble,
     pub(crate) state: ItemState,
 }
 

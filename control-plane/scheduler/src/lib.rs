@@ -59,5 +59,5 @@ pub use mail::{Mail, SenderKey, TlsDemand, Traits, destination_domain, destinati
 pub use retry::retry_at;
 pub use scheduler::{
     Assignment, Attempt, BlockReason, Busy, Candidates, HopBlock, HopFault, LastError, NewItem, PauseScope,
-    QueueCounts, Scheduler, TokenDemand, Verdict, WaitState, WorkItem,
+    QueueCounts, Scheduler, Survey, TokenDemand, Trouble, Verdict, WaitState, WorkItem,
 };

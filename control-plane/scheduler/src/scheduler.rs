@@ -13,7 +13,7 @@ mod tokens;
 pub use hops::HopBlock;
 pub use outcomes::{Attempt, PauseScope, Verdict};
 pub use search::{Candidates, WaitState};
-pub use survey::{BlockReason, HopFault, LastError, QueueCounts};
+pub use survey::{BlockReason, HopFault, LastError, QueueCounts, Survey, Trouble};
 
 pub(crate) use pauses::PauseKeys;
 
@@ -63,6 +63,8 @@ pub struct NewItem<'a> {
     pub bloom_filter: BloomFilter,
     /// Whether the recipients differ in their due time or in being held.
     pub uneven: bool,
+    /// What is amiss with the recipients, for [`Scheduler::survey`].
+    pub trouble: Trouble,
 }
 
 /// A delivery to attempt: one message to one destination.
@@ -186,6 +188,7 @@ impl Scheduler {
             priority: new.priority,
             bloom_filter: new.bloom_filter,
             uneven: new.uneven,
+            trouble: new.trouble,
             state: if new.held { ItemState::Held } else { ItemState::Waiting },
         });
     }

@@ -38,6 +38,7 @@ fn item(n: u64, destination: &str, due_ms: u64) -> NewItem<'_> {
         priority: 0,
         bloom_filter: BloomFilter::default(),
         uneven: false,
+        trouble: crate::Trouble::None,
     }
 }
 

@@ -9,6 +9,7 @@ use crate::{
     evidence::{Cosigner, batches, outcomes, witnesses},
     members::{clock_jumps::ClockWatch, leadership, membership, peer_check, quorum, reclaim, report, zone},
     metrics::replicas,
+    monitoring::Monitor,
     policy_view::expiry,
     suppression::feed::Feeder,
     volume::{compaction, conversion, disk, erasure, policy_secrets, scrub},
@@ -57,6 +58,13 @@ pub(super) fn start(tasks: &Tasks, common: NodeHandles, mail: MailPath, changes:
     tasks.spawn("quota coordinator", coordinator.follow_leadership(stop()));
     tasks.spawn("tokens", dispatch.clone().supply_tokens(tokens, stop()));
     tasks.spawn("watched destinations", dispatch.clone().count_watched(stop()));
+    let monitor = Monitor {
+        proposer: common.proposer,
+        policy: common.policy,
+        dispatch: dispatch.clone(),
+        metrics: common.metrics,
+    };
+    tasks.spawn("monitor", monitor.run(stop()));
     tasks.spawn("watchdog", dispatch.clone().watch(recorder.clone(), stop()));
     tasks.spawn("delay notices", recorder.clone().send_delay_dsns(stop()));
     let Changes { effects, missed } = changes;

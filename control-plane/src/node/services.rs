@@ -14,8 +14,9 @@ use crate::{
         admin::AdminRpc,
         backup::BackupRpc,
         cluster::{
-            ClusterRpc, acme::AcmeRpc, capacity::CapacityRpc, clock::ClockRpc, encryption::EncryptionRpc, pki::PkiRpc,
-            relay_health::RelayHealthRpc, throttle::ThrottleRpc, transport::TransportRpc,
+            ClusterRpc, acme::AcmeRpc, capacity::CapacityRpc, clock::ClockRpc, encryption::EncryptionRpc,
+            monitoring::MonitoringRpc, pki::PkiRpc, relay_health::RelayHealthRpc, throttle::ThrottleRpc,
+            transport::TransportRpc,
         },
         evidence::EvidenceRpc,
         history::{
@@ -34,8 +35,8 @@ use sealane_wire::v1::{
     acme_server::AcmeServer, admin_server::AdminServer, backup_server::BackupServer, capacity_server::CapacityServer,
     certified_server::CertifiedServer, clock_server::ClockServer, cluster_server::ClusterServer,
     encryption_server::EncryptionServer, event_log_server::EventLogServer, evidence_server::EvidenceServer,
-    history_server::HistoryServer, learnt_keys_server::LearntKeysServer, pickup_server::PickupServer,
-    pki_server::PkiServer, policy_server::PolicyServer, queue_server::QueueServer,
+    history_server::HistoryServer, learnt_keys_server::LearntKeysServer, monitoring_server::MonitoringServer,
+    pickup_server::PickupServer, pki_server::PkiServer, policy_server::PolicyServer, queue_server::QueueServer,
     relay_health_server::RelayHealthServer, search_server::SearchServer, suppressions_server::SuppressionsServer,
     throttle_server::ThrottleServer, transport_server::TransportServer, webhooks_server::WebhooksServer,
 };
@@ -121,6 +122,7 @@ fn routes(common: &NodeHandles, mail: &MailPath) -> Routes {
         reachability: common.reachability.clone(),
         store: common.store.clone(),
         key_file: config.encryption.key_file.clone(),
+        advertised: config.advertised(),
     });
     let backup = BackupServer::new(BackupRpc::new(
         groups.clone(),
@@ -171,6 +173,11 @@ fn routes(common: &NodeHandles, mail: &MailPath) -> Routes {
         .add_service(CapacityServer::new(CapacityRpc::new(groups.clone(), common.store.clone(), config)))
         .add_service(ClockServer::new(ClockRpc { proposer: proposer.clone() }))
         .add_service(relay_health.max_decoding_message_size(MAX_RELAY_REPORT))
+        .add_service(MonitoringServer::new(MonitoringRpc {
+            proposer: proposer.clone(),
+            policy: policy.clone(),
+            node: config.name.clone(),
+        }))
         .add_service(AcmeServer::new(AcmeRpc { proposer: proposer.clone() }))
         .add_service(BooksServer::new(BooksRpc {
             groups: groups.clone(),

@@ -29,6 +29,7 @@ mod stalls;
 mod summary;
 mod supply;
 mod suspects;
+mod troubles;
 mod verdict;
 mod watchdog;
 mod watched;
@@ -57,7 +58,7 @@ use sealane_wire::{
 };
 use std::{
     num::NonZeroU32,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{Arc, Mutex, MutexGuard, atomic::AtomicU64},
     time::Duration,
 };
 use tokio::sync::{Notify, mpsc, watch};
@@ -103,6 +104,8 @@ struct Shared {
     /// Locked before `holds`.
     reported_holds: Mutex<ReportedHolds>,
     capabilities: Mutex<Arc<Capabilities>>,
+    /// The number of kept bounces at the last count, and of those kept since.
+    kept_bounces: AtomicU64,
     /// Wakes the dispatcher's task when more work may be assignable.
     work: Notify,
     /// Wakes the token supply task when a destination may need rate tokens.
@@ -166,6 +169,7 @@ impl Dispatch {
             holds: Mutex::default(),
             reported_holds: Mutex::default(),
             capabilities: Mutex::default(),
+            kept_bounces: AtomicU64::new(0),
             work: Notify::new(),
             short: Notify::new(),
         }))

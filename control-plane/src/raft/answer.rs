@@ -45,6 +45,7 @@ from_answer! {
     v1::CertifiedRecord: Answer::Certified(record) => *record,
     v1::Counted: Answer::Counted(counted) => counted,
     v1::DestinationsChanged: Answer::Destinations(changed) => changed,
+    v1::Enqueued: Answer::Enqueued(enqueued) => enqueued,
     v1::NodeAllocated: Answer::Node(node) => node,
     v1::PickupReply: Answer::Pickup(reply) => *reply,
     v1::RecipientLetters: Answer::Letters(letters) => letters,

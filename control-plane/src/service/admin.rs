@@ -42,6 +42,8 @@ pub(crate) struct AdminRpc {
     pub(crate) reachability: Arc<Reachability>,
     pub(crate) store: Arc<Store>,
     pub(crate) key_file: Option<PathBuf>,
+    /// The address in this node's configuration.
+    pub(crate) advertised: String,
 }
 
 impl AdminRpc {
@@ -143,6 +145,7 @@ impl AdminService for AdminRpc {
             volume_key_fingerprint,
             volume_key_problem,
             identity_expires_ms: self.proposer.identity.expires_ms(),
+            advertised: self.advertised.clone(),
         }))
     }
 

@@ -4,6 +4,7 @@ pub(crate) mod acme;
 pub(crate) mod capacity;
 pub(crate) mod clock;
 pub(crate) mod encryption;
+pub(crate) mod monitoring;
 pub(crate) mod pki;
 pub(crate) mod relay_health;
 pub(crate) mod throttle;

@@ -2,7 +2,7 @@
 //! the command's handler.
 use crate::{
     backup::restore,
-    cluster::{acme, holds, nodes, reports, revocations, sts, throttle, tls_refusals, warm_up},
+    cluster::{acme, holds, nodes, observations, reports, revocations, sts, throttle, tls_refusals, warm_up},
     cluster_version,
     evidence::{batches, checkpoints, keys, logged_batches, outcomes, timestamps},
     history::{
@@ -175,6 +175,7 @@ fn run<T: WriteTables>(s: &mut ApplyContext<'_, T>, op: Op) -> HandlerResult {
         Op::TakeReport(o) if meta => without_body(reports::take(s, o)?),
         Op::FinishReport(o) if meta => without_body(reports::finish(s, &o)?),
         Op::NoteTlsRefusals(o) if meta => without_body(tls_refusals::note(s, o)?),
+        Op::PutObservation(o) if meta => without_body(observations::store(s, *o)?),
         Op::Throttle(o) if meta => without_body(throttle::throttle(s, &o)?),
         Op::CountWarmUp(o) if meta => without_body(warm_up::count(s, &o)?),
         Op::Audit(o) if meta => {

@@ -7,6 +7,7 @@
 pub mod acme;
 pub(crate) mod holds;
 pub(crate) mod nodes;
+pub(crate) mod observations;
 pub mod placement;
 mod registry;
 pub(crate) mod reports;

@@ -44,6 +44,7 @@ pub(crate) fn document_key(d: &v1::Document) -> Option<String> {
         Kind::Directory(x) => format!("Directory/{}", x.name),
         Kind::Webhook(x) => format!("Webhook/{}", x.name),
         Kind::Expectation(x) => format!("{EXPECTATIONS}{}", x.name),
+        Kind::Notices(x) => format!("Notices/{}", x.name),
     })
 }
 

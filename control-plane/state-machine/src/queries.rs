@@ -1,7 +1,7 @@
 //! Read-only queries on the state, for the gRPC services, the dispatcher and the relays' policy
 //! watch.
 use crate::{
-    cluster::{reports, throttle, tls_refusals, warm_up},
+    cluster::{observations, reports, throttle, tls_refusals, warm_up},
     records::{RESTORE, clock, decode, get, prefix_end, recipient_count, recipients},
     tables::{ReadTables, Table, TableError},
 };
@@ -279,6 +279,11 @@ pub fn warm_ups(t: &impl ReadTables, domain: &str, now_ms: u64) -> Result<Vec<v1
 /// Returns the clients that were refused for lack of usable TLS, most recent first.
 pub fn tls_refusals(t: &impl ReadTables, now_ms: u64) -> Result<Vec<v1::TlsRefusal>, TableError> {
     tls_refusals::latest(t, now_ms)
+}
+
+/// Returns all observations, including those that no longer apply.
+pub fn observations(t: &impl ReadTables) -> Result<Vec<v1::Observation>, TableError> {
+    observations::all(t)
 }
 
 /// Returns whether [`Op::TakeReport`](v1::command::Op::TakeReport) would find a report to

@@ -108,11 +108,13 @@ pub enum Table {
     DmarcReport = 59,
     /// day (u32 BE), domain, 0, reporter → `ReceivedDmarcDay`; day, domain, 1 → `DmarcReporters`
     DmarcReceived = 60,
+    /// kind (u8), name → `Observation`
+    Observation = 61,
 }
 
 impl Table {
     /// All tables.
-    pub const ALL: [Table; 44] = [
+    pub const ALL: [Table; 45] = [
         Table::Message,
         Table::Recipient,
         Table::Dedupe,
@@ -157,6 +159,7 @@ impl Table {
         Table::LearntKey,
         Table::DmarcReport,
         Table::DmarcReceived,
+        Table::Observation,
     ];
 
     /// Returns the table with this on-disk number.

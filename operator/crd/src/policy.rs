@@ -99,7 +99,7 @@ pub struct ClusterRef {
 /// algorithms, pickup. UserKey: smime {certificateSecretRef, keySecretRef}, or a list of them. Access, Flow: order,
 /// rules. Directory: protocol, url, schema, base, bind {dn, passwordSecretRef}, tls {rootsPem, names, pins}, filters,
 /// attributes, deliverTo, maps, userSenders, owners, timeout, cache. Webhook: url or urlSecretRef, secretSecretRef,
-/// events, submitters, format, tls {rootsPem, names, pins}. Expectation: cases. A text may come from a Secret of this
+/// events, submitters, format, tls {rootsPem, names, pins}. Expectation: cases. Notices: keepBounces, maxBackupAge, gracePeriod. A text may come from a Secret of this
 /// namespace: keySecretRef {name, key} stands for the field key.
 #[derive(KubeSchema, Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[x_kube(
@@ -187,6 +187,8 @@ pub enum DocumentKind {
     Webhook,
     /// What must become of some messages after every change.
     Expectation,
+    /// Who is told when something stops mail.
+    Notices,
 }
 
 impl DocumentKind {
@@ -205,6 +207,7 @@ impl DocumentKind {
             Self::Directory => "Directory",
             Self::Webhook => "Webhook",
             Self::Expectation => "Expectation",
+            Self::Notices => "Notices",
         }
     }
 }

@@ -1,5 +1,7 @@
 //! Validation of policy documents, shared by the YAML and gRPC paths.
-use crate::{access, content, destination, directory, dkim, domain, expectation, flow, protection, submitter, webhook};
+use crate::{
+    access, content, destination, directory, dkim, domain, expectation, flow, notices, protection, submitter, webhook,
+};
 use sealane_records::v1::{self, document::Kind};
 use sealane_types::DomainName;
 
@@ -36,6 +38,7 @@ pub fn document_key(d: &v1::Document) -> String {
         Some(Kind::Directory(x)) => format!("Directory/{}", x.name),
         Some(Kind::Webhook(x)) => format!("Webhook/{}", x.name),
         Some(Kind::Expectation(x)) => format!("Expectation/{}", x.name),
+        Some(Kind::Notices(x)) => format!("Notices/{}", x.name),
         None => "unknown".to_owned(),
     }
 }
@@ -53,7 +56,7 @@ impl Document {
                 return err(
                     "kind",
                     "missing or unknown: Domain, Submitter, Destination, DkimKey, Content, Protection, UserKey, \
-                     Access, Flow, Directory, Webhook or Expectation",
+                     Access, Flow, Directory, Webhook, Expectation or Notices",
                 );
             }
             Some(Kind::Domain(x)) => domain::check(x)?,
@@ -68,6 +71,7 @@ impl Document {
             Some(Kind::Directory(x)) => directory::check(x)?,
             Some(Kind::Webhook(x)) => webhook::check(x)?,
             Some(Kind::Expectation(x)) => expectation::check(x)?,
+            Some(Kind::Notices(x)) => notices::check(x)?,
         }
         Ok(())
     }

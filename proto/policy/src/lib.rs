@@ -22,6 +22,7 @@ mod egress;
 mod expectation;
 mod explain;
 mod flow;
+mod notices;
 mod plan;
 mod protection;
 mod route;
@@ -59,6 +60,7 @@ pub use explain::{
     Question, RecipientKeys, Source, explain, explain_message,
 };
 pub use flow::{Action, Candidate, FlowPlan, FlowRule, Match, ReceivedMessage, RouteGone, Undecided};
+pub use notices::{WatchedRoute, route_name};
 pub use plan::{
     Addressed, Draft, Entitlement, Entitlements, ExpandedRecipient, FinalRecipient, FlowRefusal, FlowRefusalCause,
     MAX_CERTIFIED_BYTES, Mail, MailboxKeys, Members, Owed, ProtectionPlan, Rewrite, RuleBudget, TooManyMembers,

@@ -4,7 +4,7 @@
 //! `policy.submitters().quota(name)`. The snapshot itself has only those that combine kinds.
 use crate::{
     ContentRules, Destinations, Directories, DkimKeys, HostLimits, Protections, ServedDomains, Source, Submitters,
-    access,
+    WatchedRoute, access,
     destination::{Destination, Limits},
     document::{Document, FieldError},
     flow::{Action, FlowRule},
@@ -15,7 +15,7 @@ use sealane_records::v1::{self, document::Kind};
 use sealane_types::DomainName;
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 
 /// One revision of the policy, validated and indexed for lookups.
@@ -44,6 +44,9 @@ pub struct PolicySnapshot {
     own_mail: Arc<[FlowRule]>,
     pub(crate) webhooks: Vec<v1::WebhookDocument>,
     pub(crate) expectations: Vec<v1::ExpectationDocument>,
+    pub(crate) notices: v1::NoticesDocument,
+    /// They are found when they are first needed.
+    pub(crate) watched_routes: OnceLock<BTreeMap<String, WatchedRoute>>,
 }
 
 impl PolicySnapshot {
@@ -77,6 +80,7 @@ impl PolicySnapshot {
                 Some(Kind::Directory(x)) => out.directories.add(x),
                 Some(Kind::Webhook(x)) => out.webhooks.push(x),
                 Some(Kind::Expectation(x)) => out.expectations.push(x),
+                Some(Kind::Notices(x)) => out.notices = x,
                 None => {}
             }
         }

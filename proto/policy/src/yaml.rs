@@ -16,6 +16,7 @@ use crate::{
     domain::YamlDomain,
     expectation::YamlExpectation,
     flow::YamlFlow,
+    notices::YamlNotices,
     protection::{YamlProtection, user_key::YamlUserKey},
     submitter::{YamlSubmitter, api_keys::UniqueApiKeys, password},
     webhook::YamlWebhook,
@@ -81,9 +82,10 @@ pub(crate) enum KindName {
     Directory,
     Webhook,
     Expectation,
+    Notices,
 }
 
-const KINDS: [(&str, KindName); 12] = [
+const KINDS: [(&str, KindName); 13] = [
     ("Domain", KindName::Domain),
     ("Submitter", KindName::Submitter),
     ("Destination", KindName::Destination),
@@ -96,6 +98,7 @@ const KINDS: [(&str, KindName); 12] = [
     ("Directory", KindName::Directory),
     ("Webhook", KindName::Webhook),
     ("Expectation", KindName::Expectation),
+    ("Notices", KindName::Notices),
 ];
 
 /// All kinds, as they are spelt.
@@ -164,6 +167,7 @@ enum Yaml {
     Directory(Box<YamlDirectory>),
     Webhook(YamlWebhook),
     Expectation(YamlExpectation),
+    Notices(YamlNotices),
 }
 
 /// Parses a file of documents separated by `---`, as it was saved; `salt` gives a random salt for each `password`.
@@ -301,6 +305,7 @@ impl Yaml {
             KindName::Webhook => Self::Webhook(document.parse()?),
             KindName::UserKey => Self::UserKey(document.parse()?),
             KindName::Expectation => Self::Expectation(document.parse()?),
+            KindName::Notices => Self::Notices(document.parse()?),
         })
     }
 
@@ -322,6 +327,7 @@ impl Yaml {
             Yaml::Webhook(document) => Kind::Webhook(document.into_wire()?),
             Yaml::UserKey(document) => Kind::UserKey(document.into_wire()?),
             Yaml::Expectation(document) => Kind::Expectation(document.into_wire()?),
+            Yaml::Notices(document) => Kind::Notices(document.into_wire()?),
         };
         Ok(v1::Document { kind: Some(kind) })
     }

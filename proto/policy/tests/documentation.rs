@@ -129,6 +129,7 @@ fn every_policy_document_of_the_manual_is_valid() {
                 "Directory",
                 "Webhook",
                 "Expectation",
+                "Notices",
             ]
             .iter()
             .any(|kind| example.starts_with(&format!("kind: {kind}")));

@@ -44,6 +44,7 @@ const PROTOS: &[&str] = &[
     "events",
     "clock",
     "relay_health",
+    "monitoring",
 ];
 
 fn main() -> Result<()> {
@@ -82,6 +83,7 @@ fn main() -> Result<()> {
         .boxed(".sealane.v1.CommandReply.result.acme")
         .boxed(".sealane.v1.Command.op.acme")
         .boxed(".sealane.v1.Command.op.learnt_key")
+        .boxed(".sealane.v1.Command.op.put_observation")
         .boxed(".sealane.v1.ProtectionDocument.learning")
         .boxed(".sealane.v1.ProtectionDocument.answers")
         .boxed(".sealane.v1.SubmitterDocument.tenant")

@@ -38,3 +38,5 @@ pub const RECOVERY_HOLDS: u32 = 18;
 pub const DECISIONS: u32 = 18;
 /// A message may be queued with a checksum alone. Every later leader of its shard can verify that.
 pub const BODY_CHECKSUM: u32 = 18;
+/// Group 0 stores observations, and mail that waits for its recipient is not counted as deferred.
+pub const MONITORING: u32 = 19;

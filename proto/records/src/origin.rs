@@ -15,10 +15,12 @@ pub enum Origin {
     Letter,
     /// The answer to a request for certificate revocation lists.
     CrlAnswer,
+    /// A notice to the site's administrators of what `sealane doctor` has found.
+    Notice,
 }
 
 impl Origin {
-    const ALL: [Self; 5] = [Self::Dsn, Self::TlsReport, Self::DmarcReport, Self::Letter, Self::CrlAnswer];
+    const ALL: [Self; 6] = [Self::Dsn, Self::TlsReport, Self::DmarcReport, Self::Letter, Self::CrlAnswer, Self::Notice];
     /// The lowest MT-PRIORITY (RFC 6710). A lease has no origin, so this tells the relay that own mail is bulk mail.
     pub const BULK_PRIORITY: i8 = -9;
 
@@ -40,6 +42,7 @@ impl Origin {
             Self::DmarcReport => "dmarc-report",
             Self::Letter => "certified",
             Self::CrlAnswer => "crl-service",
+            Self::Notice => "notice",
         }
     }
 
@@ -52,6 +55,21 @@ impl v1::EntryRecord {
     /// Returns why the cluster has written the message, or `None` if a client has sent it.
     pub fn origin(&self) -> Option<Origin> {
         Origin::from_listener(&self.listener)
+    }
+
+    /// Whether a DSN is a bounce. Its kind is stored only as the first word of `rule`.
+    pub fn reports_failure(&self) -> bool {
+        self.rule.starts_with("failure ")
+    }
+}
+
+impl v1::MessageRecord {
+    /// Whether `recipient` is held because the message is a bounce that cannot be delivered.
+    pub fn is_kept_bounce(&self, recipient: &v1::RecipientRecord) -> bool {
+        recipient.state() == v1::recipient_record::State::Held
+            && recipient.last_reply.is_some()
+            && self.hold.is_empty()
+            && self.entry.as_ref().is_some_and(|entry| entry.origin() == Some(Origin::Dsn) && entry.reports_failure())
     }
 }
 
@@ -70,7 +88,7 @@ mod tests {
     fn each_origin_is_stored_as_in_every_release_and_a_client_has_none() {
         let entries = Origin::ALL.map(|origin| origin.entry(String::new(), String::new(), 0));
         let stored = entries.each_ref().map(|entry| entry.listener.as_str());
-        assert_eq!(stored, ["dsn", "tls-report", "dmarc-report", "certified", "crl-service"]);
+        assert_eq!(stored, ["dsn", "tls-report", "dmarc-report", "certified", "crl-service", "notice"]);
         assert_eq!(entries.each_ref().map(v1::EntryRecord::origin), Origin::ALL.map(Some));
         for listener in ["", "mx", "submission", "https", "pickup"] {
             assert_eq!(v1::EntryRecord { listener: listener.into(), ..Default::default() }.origin(), None);

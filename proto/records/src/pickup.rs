@@ -26,6 +26,12 @@ impl v1::Reply {
     pub fn is_pickup(&self) -> bool {
         self.protection == PICKUP_PROTECTION
     }
+
+    /// Whether this deferral says only that the message waits to be picked up, or its offer to be accepted.
+    pub fn awaits_recipient(&self) -> bool {
+        let is_waiting = self.code == 0 && self.enhanced == "4.7.0" && self.remote.is_empty();
+        is_waiting && (self.is_pickup() || self.letter.is_some())
+    }
 }
 
 impl v1::RecipientRecord {

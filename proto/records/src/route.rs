@@ -38,3 +38,26 @@ impl v1::Reply {
         self.remote.starts_with("unix:/")
     }
 }
+
+impl v1::FailingRoute {
+    /// Returns what the entries about one route and one cause have in common.
+    pub fn key(&self) -> (String, bool, i32, String) {
+        (self.document.clone(), self.served, self.cause, self.deferral.clone())
+    }
+
+    /// Adds the mail of an entry with the same [key](Self::key).
+    pub fn add(&mut self, other: Self) {
+        let accepted_ms = |route: &Self| route.oldest_id.parse().ok().map(|id: sealane_types::MessageId| id.time_ms());
+        if accepted_ms(&other) < accepted_ms(self) {
+            self.oldest_id = other.oldest_id;
+        }
+        self.waiting += other.waiting;
+        self.destinations.extend(other.destinations);
+        self.destinations.sort_unstable();
+        self.destinations.dedup();
+        if other.failed_at_ms >= self.failed_at_ms {
+            self.failed_at_ms = other.failed_at_ms;
+            self.failure = other.failure;
+        }
+    }
+}

@@ -3,9 +3,9 @@
 //! A certificate is judged when its connection opens, and again whenever the list changes. If the
 //! verdict then differs, the connection is closed, which ends all its streams. A call therefore
 //! needs no look-up in the list.
-use sealane_records::v1::{CertificateFacts, ListRevokedNodesReply, RevocationList};
+use sealane_records::v1::{CertificateFacts, ListRevokedNodesReply, RevocationList, Validity};
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 use tokio::sync::{oneshot, watch};
@@ -29,11 +29,23 @@ struct Peers {
     connections: Vec<Connection>,
     /// The certificates that were accepted, the most recent one last.
     seen: VecDeque<CertificateFacts>,
+    /// The newest certificate of each identity that has connected since [`Revocations::take_used`].
+    used: BTreeMap<String, Validity>,
+}
+
+impl Peers {
+    fn note_use(&mut self, identity: &str, validity: Validity) {
+        let is_newer = self.used.get(identity).is_none_or(|known| known.not_after_ms < validity.not_after_ms);
+        if is_newer && self.used.len() < MAX_SEEN {
+            self.used.insert(identity.to_owned(), validity);
+        }
+    }
 }
 
 #[derive(Debug)]
 struct Connection {
     certificate: CertificateFacts,
+    validity: Validity,
     is_revoked: bool,
     /// Dropping it closes the connection.
     keep_open: oneshot::Sender<()>,
@@ -109,8 +121,19 @@ impl Revocations {
         self.peers().seen.iter().cloned().collect()
     }
 
+    /// Returns the newest accepted certificate of each identity that has been connected since the last call.
+    pub fn take_used(&self) -> BTreeMap<String, Validity> {
+        let mut peers = self.peers();
+        let used = std::mem::take(&mut peers.used);
+        let open = peers.connections.iter().filter(|c| !c.is_revoked && !c.keep_open.is_closed());
+        for (identity, validity) in Vec::from_iter(open.map(|c| (c.certificate.identity.clone(), c.validity))) {
+            peers.note_use(&identity, validity);
+        }
+        used
+    }
+
     /// Judges the certificate of a new connection's peer.
-    pub(crate) fn judge(&self, certificate: &CertificateFacts) -> Verdict {
+    pub(crate) fn judge(&self, certificate: &CertificateFacts, validity: Validity) -> Verdict {
         let mut peers = self.peers();
         let is_revoked = self.list.borrow().refuses(certificate);
         if !is_revoked {
@@ -119,10 +142,11 @@ impl Revocations {
                 peers.seen.pop_front();
             }
             peers.seen.push_back(certificate.clone());
+            peers.note_use(&certificate.identity, validity);
         }
         let (keep_open, outdated) = oneshot::channel();
         peers.connections.retain(|c| !c.keep_open.is_closed());
-        peers.connections.push(Connection { certificate: certificate.clone(), is_revoked, keep_open });
+        peers.connections.push(Connection { certificate: certificate.clone(), validity, is_revoked, keep_open });
         Verdict { is_revoked, outdated }
     }
 }
@@ -156,7 +180,7 @@ mod tests {
         let revocations = Revocations::default();
         let certificate = |n: usize| CertificateFacts { identity: format!("relay/{n}"), ..Default::default() };
         for n in (0..MAX_SEEN).chain([0, MAX_SEEN]) {
-            revocations.judge(&certificate(n));
+            revocations.judge(&certificate(n), Validity::default());
         }
         let seen = revocations.seen();
         assert_eq!(seen.len(), MAX_SEEN);

@@ -42,7 +42,7 @@ pub struct Acceptor {
     /// Whether the sender domains of unauthenticated clients have to exist.
     pub(super) checks_sender_domains: bool,
     pub(super) throttle: Arc<Throttle>,
-    pub(super) callouts: RecipientVerifier,
+    pub(crate) callouts: RecipientVerifier,
     pub(super) suppressions: SuppressionClient,
     pub(super) refusal_pacer: RefusalPacer,
     pub(super) report_slots: ReportSlots,

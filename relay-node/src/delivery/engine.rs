@@ -24,6 +24,7 @@ use super::{
     DeliveryMetrics, DeliveryOptions,
     limits::{slots::SlotTable, warm_up::WarmUps},
     prepare::signing::Signing,
+    report::route_log::{Opening, RouteLog},
     send::{
         connect::Connector, connection::Connection, dead_hosts::DeadHosts, login::RefusedLogins, oauth::AccessTokens,
         pool::Pool,
@@ -33,13 +34,16 @@ use crate::{
     accept::Acceptor,
     letters::{certified::Certifier, pickup::Pickups},
     protection::Protector,
-    queue::{lease::ControlPlane, signing::SigningQueue},
+    queue::{
+        lease::{ControlPlane, Envelope},
+        signing::SigningQueue,
+    },
     reports::Sessions,
     resolve::Resolver,
     tls::TlsConnector,
 };
 use sealane_config::relay::STALL_THRESHOLD;
-use sealane_policy::PolicySnapshot;
+use sealane_policy::{Destination, PolicySnapshot};
 use sealane_wire::v1;
 use std::{sync::Arc, time::Duration};
 use tokio::{
@@ -99,6 +103,7 @@ pub struct DeliveryEngine<C> {
     pub(crate) failover_timeout: Duration,
     pub(crate) dead_hosts: DeadHosts,
     pub(crate) logins: RefusedLogins,
+    pub(crate) route_log: RouteLog,
     /// Notified when an operator asks for a retry.
     retried: Notify,
     pub(crate) tokens: AccessTokens,
@@ -157,6 +162,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             failover_timeout,
             dead_hosts: DeadHosts::default(),
             logins: RefusedLogins::default(),
+            route_log: RouteLog::default(),
             retried: Notify::new(),
             tokens,
             warm_ups: WarmUps::default(),
@@ -199,6 +205,14 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     /// control plane.
     pub fn stop(&self) {
         self.stopping.cancel();
+    }
+
+    /// Notes for the route watch how an attempt at the entry at `position` of a route has begun.
+    fn note_opening(&self, envelope: &Envelope, destination: &Destination, position: usize, opening: Opening<'_>) {
+        let policy = self.policy.borrow().clone();
+        if let Some((policy, entry)) = policy.zip(destination.entries().nth(position)) {
+            self.route_log.note(&policy, envelope, entry, opening);
+        }
     }
 
     /// The policy in force. Waits for the first one.

@@ -2,3 +2,4 @@
 pub(super) mod account;
 pub(super) mod ledger;
 pub(super) mod metrics;
+pub(super) mod route_log;

@@ -3,6 +3,7 @@ use super::{
     DeliveryEngine, QueueControl, Services, call_out,
     limits::{addresses, quota_task},
     queue_control::Memory,
+    routes::RouteWatch,
     send::connection::Connection,
 };
 use crate::{
@@ -13,7 +14,7 @@ use crate::{
         lease::{Lease, LeaseClock},
     },
 };
-use sealane_client::{CoordinatorClient, DeliverClient, LeasedWork, TransportClient};
+use sealane_client::{CoordinatorClient, DeliverClient, LeasedWork, MonitoringClient, TransportClient};
 use sealane_wire::v1;
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::mpsc, task::JoinSet, time::Instant};
@@ -33,6 +34,8 @@ pub(crate) struct Channels {
     pub(crate) transport: TransportClient,
     /// The client of the quota coordinator, which grants connection slots and rate tokens.
     pub(crate) coordinator: CoordinatorClient,
+    /// The client that shares what attempts and probes show of routes.
+    pub(crate) monitoring: MonitoringClient,
     /// The cache of bodies that this relay accepted itself.
     pub(crate) kept: BodyCache,
     /// Callout requests from recipient verification.
@@ -65,6 +68,7 @@ pub(crate) async fn run(config: &RelayNodeConfig, services: Services, channels: 
     let mut background = JoinSet::new();
     background.spawn(call_out::answer(engine.clone(), channels.callouts));
     background.spawn(addresses::announce(engine.policy.clone(), client.clone()));
+    background.spawn(RouteWatch::new(engine.clone(), channels.monitoring, config.name.clone()).run());
     let mut attempts = JoinSet::new();
     let mut closing = JoinSet::new();
     let mut sweep = tokio::time::interval(SWEEP_INTERVAL);

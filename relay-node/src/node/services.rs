@@ -7,7 +7,7 @@ use crate::{
     },
     config::{self, RelayNodeConfig},
     delivery::{self, DeliveryMetrics},
-    health::HealthReporter,
+    health::{HealthMetrics, HealthReporter},
     letters::{
         certified::{self, Certifier},
         pickup::{self, Pickups},
@@ -19,14 +19,16 @@ use crate::{
     reports::{self, DmarcCounter, Inbox, Sessions},
     resolve::{
         AddressGuard, Resolver, ResolverOptions,
-        sts::{HTTPS, StsPolicies, WebClient},
+        sts::{HTTPS, StsPolicies, StsPolicyStore, WebClient},
     },
     tls::sts::StsPolicyCache,
 };
 use anyhow::Context;
 use prometheus_client::registry::Registry;
 use rustls::RootCertStore;
-use sealane_client::{CoordinatorClient, DeliverClient, HealthClient, RefusalClient, ThrottleClient, UsageClient};
+use sealane_client::{
+    CoordinatorClient, DeliverClient, HealthClient, MonitoringClient, RefusalClient, ThrottleClient, UsageClient,
+};
 use sealane_directory::{Directories, DirectoryMetrics};
 use std::sync::Arc;
 
@@ -34,6 +36,7 @@ pub(super) struct Metrics {
     pub(super) ingress: IngressMetrics,
     delivery: DeliveryMetrics,
     directories: DirectoryMetrics,
+    health: HealthMetrics,
     protection: ProtectionMetrics,
 }
 
@@ -43,6 +46,7 @@ impl Metrics {
             ingress: IngressMetrics::register(registry),
             delivery: DeliveryMetrics::register(registry),
             directories: DirectoryMetrics::register(registry),
+            health: HealthMetrics::register(registry),
             protection: ProtectionMetrics::register(registry),
         };
         sealane_runtime::panics::register(registry);
@@ -65,7 +69,7 @@ impl Services {
         tasks: &Tasks,
     ) -> anyhow::Result<Self> {
         let members = || cluster.members.clone();
-        let internet = Internet::new(config, cluster)?;
+        let internet = Internet::new(config, Arc::new(StsPolicyCache::new(members())))?;
         let resolver = || internet.resolver.clone();
         let directories = Directories::new(internet.roots.clone(), metrics.directories.clone());
         let kept = BodyCache::new(config.body_budget.0 / 4);
@@ -129,6 +133,7 @@ impl Services {
             members: members(),
             deliver: deliver.clone(),
             identity: cluster.identity.clone(),
+            metrics: metrics.health.clone(),
             policy: cluster.policy.clone(),
         };
         tasks.spawn_until_end(health.run(HealthClient::new(members())));
@@ -149,6 +154,7 @@ impl Services {
             control: deliver,
             transport: cluster.transport.clone(),
             coordinator: CoordinatorClient::new(members()),
+            monitoring: MonitoringClient::new(members()),
             kept,
             callouts: callout_requests,
         };
@@ -157,18 +163,17 @@ impl Services {
 }
 
 /// How a relay reaches DNS and the web, and whose certificates it trusts.
-struct Internet {
-    roots: RootCertStore,
+pub(super) struct Internet {
+    pub(super) roots: RootCertStore,
     web: WebClient,
-    resolver: Arc<Resolver>,
+    pub(super) resolver: Arc<Resolver>,
 }
 
 impl Internet {
-    fn new(config: &RelayNodeConfig, cluster: &Cluster) -> anyhow::Result<Self> {
+    pub(super) fn new(config: &RelayNodeConfig, cache: Arc<dyn StsPolicyStore>) -> anyhow::Result<Self> {
         let roots = config::roots(config)?;
         let allow_private = config.allow_private_destinations;
         let web = WebClient::new(roots.clone(), AddressGuard { allow_private }, HTTPS);
-        let cache = Arc::new(StsPolicyCache::new(cluster.members.clone()));
         let sts = || Arc::new(StsPolicies::new(web.clone(), cache));
         let options = ResolverOptions {
             nameservers: config.resolver.nameservers.clone(),

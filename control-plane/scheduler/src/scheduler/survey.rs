@@ -6,7 +6,7 @@ use crate::{
     limiter::{Blocked, Limiter},
     names::Name,
 };
-use sealane_types::MessageId;
+use sealane_types::{MessageId, classifier::Cause};
 use std::collections::HashMap;
 
 /// Maximum number of destinations whose latest delivery error is kept.
@@ -72,12 +72,42 @@ pub struct LastError {
     pub text: Box<str>,
 }
 
+/// What is amiss with the recipients of a message at one destination. It has no effect on scheduling.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Trouble {
+    /// Nothing that an administrator has to know.
+    #[default]
+    None,
+    /// Nothing, although it is deferred: the message waits to be picked up or accepted.
+    AwaitsRecipient,
+    /// The last attempt has failed for this cause.
+    Deferred(Cause),
+    /// The cluster holds it for an administrator.
+    HeldByCluster,
+    /// It is a bounce that is held because it cannot be delivered.
+    KeptBounce,
+}
+
+/// One item, as [`Scheduler::survey`] shows it.
+#[derive(Debug, Clone, Copy)]
+pub struct Survey<'a> {
+    pub id: MessageId,
+    pub destination: &'a str,
+    pub trouble: Trouble,
+    pub is_due: bool,
+    pub is_held: bool,
+    /// When it expires, on the clock of [`super::NewItem::expires_ms`].
+    pub expires_ms: u64,
+}
+
 /// Counts of the queued messages for one destination. A message counts once, however many
 /// recipients it has there.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct QueueCounts {
     /// Messages whose next attempt is in the future.
     pub deferred: u64,
+    /// Those of them that only wait to be picked up or accepted.
+    pub awaiting_recipients: u64,
     /// Messages that are due now.
     pub ready: u64,
     /// Messages that are due, but held back by a pause for only some mail.
@@ -106,6 +136,7 @@ impl QueueCounts {
     pub fn add(&mut self, other: &Self) {
         let earlier = |a: u64, b: u64| if a == 0 || b == 0 { a.max(b) } else { a.min(b) };
         self.deferred += other.deferred;
+        self.awaiting_recipients += other.awaiting_recipients;
         self.ready += other.ready;
         self.parked += other.parked;
         self.parked_example = self.parked_example.or(other.parked_example);
@@ -179,6 +210,21 @@ impl Scheduler {
         shared.or_else(|| self.last_errors.get(&name))
     }
 
+    /// Shows `visit` the items in up to `max` slots. It takes and returns a position as [`Self::tally`] does.
+    pub fn survey(&self, from: usize, max: usize, mut visit: impl FnMut(Survey<'_>)) -> Option<usize> {
+        for item in self.items.part(from, max).filter(|item| item.state != ItemState::Free) {
+            visit(Survey {
+                id: item.id,
+                destination: self.names.get(item.destination),
+                trouble: item.trouble,
+                is_due: item.state == ItemState::Ready,
+                is_held: item.state == ItemState::Held,
+                expires_ms: item.expires_ms,
+            });
+        }
+        Some(from.saturating_add(max)).filter(|next| *next < self.items.slot_count())
+    }
+
     /// Adds the items in up to `max` slots to the counts in `all`, so that a large queue can be
     /// counted without blocking the scheduler for long. Start with `from` = 0, and pass each result
     /// to the next call. Returns `None` when the count is complete.
@@ -193,6 +239,7 @@ impl Scheduler {
                 ItemState::Held => one.held = 1,
                 ItemState::Free => continue,
             }
+            one.awaiting_recipients = one.deferred * u64::from(item.trouble == Trouble::AwaitsRecipient);
             here.entry(item.destination).or_default().add(&one);
         }
         let next = from.saturating_add(max);

@@ -7,7 +7,7 @@ use sealane_dsn::Disposition;
 use sealane_mutants::mutant;
 use sealane_policy::Addressed;
 use sealane_state_machine::queries::StoredMessage;
-use sealane_types::{MessageId, Notify};
+use sealane_types::{DAY_MS, MessageId, Notify};
 use sealane_wire::{
     Origin, domain_of,
     v1::{self, Outcome},
@@ -17,6 +17,8 @@ use sealane_wire::{
 const HEADER_LIMIT: usize = 64 << 10;
 /// Maximum size of a message that a bounce returns in full, in bytes.
 const WHOLE_LIMIT: u64 = 512 << 10;
+/// The lifetime of a bounce that is kept if it cannot be delivered, in milliseconds. Attempts end with the usual one.
+const KEPT_LIFETIME_MS: u64 = 30 * DAY_MS;
 
 impl ResultRecorder {
     /// Builds the DSN for those `results` that the sender is to be notified of. Returns `None` if
@@ -97,18 +99,22 @@ impl ResultRecorder {
         });
         let reverse_path = envelope.map(|e| &e.reverse_path);
         let domain = reverse_path.map_or_else(String::new, |path| domain_of(path));
-        let lifetime_ms = policy.destinations().retry(&domain).lifetime_ms;
+        let mut lifetime_ms = policy.destinations().retry(&domain).lifetime_ms;
         let mut envelope = notification.envelope;
         policy.plan_own_mail(&mut envelope, Addressed::Named);
+        let entry = v1::EntryRecord {
+            // This must match the Message-ID field in the DSN's header.
+            message_id: format!("{id}@{}", self.hostname),
+            ..Origin::Dsn.entry(format!("{kind} of {}", message.id), self.node.clone(), now)
+        };
+        if policy.keeps_bounce(&envelope, &entry) {
+            lifetime_ms = lifetime_ms.max(KEPT_LIFETIME_MS);
+        }
         let check = sealane_wire::BodyCheck::of(&notification.body);
         let op = v1::EnqueueOp {
             id: Bytes::copy_from_slice(id.as_bytes()),
             envelope: Some(envelope),
-            entry: Some(v1::EntryRecord {
-                // This must match the Message-ID field in the DSN's header.
-                message_id: format!("{id}@{}", self.hostname),
-                ..Origin::Dsn.entry(format!("{kind} of {}", message.id), self.node.clone(), now)
-            }),
+            entry: Some(entry),
             trace: message.record.trace.clone(),
             size: notification.body.len() as u64,
             sha256: check.sha256,

@@ -106,7 +106,8 @@ impl ResultRecorder {
             return false;
         };
         let granted: Vec<u32> = leased.granted.into_iter().flat_map(|g| g.recipients).collect();
-        let over = results(message, |n, _, _| granted.contains(&n));
+        let mut over = results(message, |n, _, _| granted.contains(&n));
+        self.keep_bounce(message, &mut over);
         let ended = self.end(group, message, leased.epoch, over, Op::Results);
         match ended.await {
             Ok(ended) => {

@@ -200,7 +200,24 @@ impl ResultRecorder {
             }
             results.push(result);
         }
+        self.keep_bounce(message, &mut results);
         results
+    }
+
+    /// Turns the failures of a bounce into holds, if the policy keeps it. Nobody would be told of them otherwise.
+    pub(super) fn keep_bounce(&self, message: &StoredMessage, results: &mut [v1::RecipientResult]) {
+        let v1::MessageRecord { envelope: Some(envelope), entry: Some(entry), .. } = &message.record else { return };
+        if !self.policy.current().parsed.keeps_bounce(envelope, entry) {
+            return;
+        }
+        let is_alive = self.groups.clock().wall_ms() < self.groups.clock().gaps().expiry(&message.record);
+        for result in results.iter_mut().filter(|result| result.outcome() == Outcome::Failed) {
+            if is_alive && self.dispatch.admit_kept_bounce() {
+                result.set_outcome(Outcome::Deferred);
+                result.expired = false;
+                result.hold = true;
+            }
+        }
     }
 
     /// Commits results in parts that each fit one entry together with their DSN. Returns whether

@@ -18,7 +18,10 @@ use sealane_wire::v1::{
     failing_route::Cause,
     reply::{Origin, Scope},
 };
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, btree_map::Entry},
+};
 
 /// Maximum number of routes in a reply.
 const MAX_ROUTES: usize = 100;
@@ -78,35 +81,46 @@ fn failure(index: &Index, destination: &str, parked: Option<MessageId>, now: Now
     })
 }
 
-/// The failing routes, by document, whether the domains are served, and cause.
+/// Returns the document that routes the mail for `destination`, and whether its domain is served. Returns `None` for
+/// somebody else's domain that is reached by its MX records.
+fn document_of(policy: &PolicySnapshot, destination: &str) -> Option<(String, bool)> {
+    let (name, rule) = split_destination(destination);
+    let served = DomainName::parse(name).is_ok_and(|domain| policy.domains().serves(&domain));
+    let document = match rule {
+        Some(rule) => format!("Flow/{}", rule.split('/').next().unwrap_or(rule)),
+        None if !served && policy.destination(name).is_mx_only() => return None,
+        None => policy.route_document(name).unwrap_or_else(|| policy.domains().key(name)),
+    };
+    Some((document, served))
+}
+
+/// The failing routes, each with the mail of all its destinations.
 #[derive(Debug, Default)]
-struct Routes(BTreeMap<(String, bool, Cause), v1::FailingRoute>);
+struct Routes(BTreeMap<(String, bool, i32, String), v1::FailingRoute>);
 
 impl Routes {
     /// Adds a destination, unless it is somebody else's domain that is reached by its MX records.
     fn add(&mut self, policy: &PolicySnapshot, destination: &str, waiting: u64, failure: Failure) {
-        let (name, rule) = split_destination(destination);
-        let served = DomainName::parse(name).is_ok_and(|domain| policy.domains().serves(&domain));
-        let document = match rule {
-            Some(rule) => format!("Flow/{}", rule.split('/').next().unwrap_or(rule)),
-            None if !served && policy.destination(name).is_mx_only() => return,
-            None => policy.route_document(name).unwrap_or_else(|| policy.domains().key(name)),
-        };
-        let entry = self.0.entry((document, served, failure.cause));
-        let route = entry.or_insert_with_key(|(document, served, cause)| v1::FailingRoute {
-            document: document.clone(),
-            served: *served,
-            cause: (*cause).into(),
+        let Some((document, served)) = document_of(policy, destination) else { return };
+        self.merge(v1::FailingRoute {
+            document,
+            served,
+            cause: failure.cause.into(),
+            destinations: vec![destination_domain(destination).to_owned()],
+            waiting,
+            failed_at_ms: failure.at_ms,
+            failure: failure.text,
             ..Default::default()
         });
-        route.waiting += waiting;
-        route.destinations.push(name.to_owned());
-        route.destinations.sort_unstable();
-        route.destinations.dedup();
-        route.destinations.truncate(MAX_DESTINATIONS);
-        if failure.at_ms >= route.failed_at_ms {
-            route.failed_at_ms = failure.at_ms;
-            route.failure = failure.text;
+    }
+
+    fn merge(&mut self, route: v1::FailingRoute) {
+        match self.0.entry(route.key()) {
+            Entry::Vacant(entry) => drop(entry.insert(route)),
+            Entry::Occupied(mut entry) => {
+                entry.get_mut().add(route);
+                entry.get_mut().destinations.truncate(MAX_DESTINATIONS);
+            }
         }
     }
 
@@ -138,8 +152,26 @@ impl Dispatch {
         }
         v1::ListFailingRoutesReply {
             routes: routes.largest(),
+            overdue: self.overdue_routes(&rules.policy),
             shards: shards.into_iter().map(|GroupId(n)| n).collect(),
         }
+    }
+
+    fn overdue_routes(&self, policy: &PolicySnapshot) -> Vec<v1::FailingRoute> {
+        let mut routes = Routes::default();
+        for ((destination, cause), overdue) in self.troubles().overdue {
+            let (document, served) = document_of(policy, &destination).unwrap_or_default();
+            routes.merge(v1::FailingRoute {
+                document,
+                served,
+                deferral: cause.to_owned(),
+                destinations: vec![destination_domain(&destination).to_owned()],
+                waiting: overdue.count,
+                oldest_id: overdue.oldest.to_string(),
+                ..Default::default()
+            });
+        }
+        routes.largest()
     }
 }
 
@@ -201,6 +233,7 @@ mod tests {
             priority: 0,
             bloom_filter: BloomFilter::default(),
             uneven: false,
+            trouble: Default::default(),
         });
         let limits = |_: &str| Limit { leases: 8, first: 8, rated: false };
         let cause = |index: &Index| failure(index, NAME, None, Now::default()).map(|f| f.cause);

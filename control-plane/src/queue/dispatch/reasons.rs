@@ -54,6 +54,7 @@ fn hold_cause(m: &v1::MessageRecord, n: usize, r: &v1::RecipientRecord) -> HoldC
         State::Held if m.is_held_copy(n, r) => HoldCause::Copy,
         State::Held if r.is_in_quarantine() => HoldCause::Quarantine,
         State::Held if m.is_held_after_relay_deaths() => HoldCause::RelayDeaths,
+        State::Held if m.is_kept_bounce(r) => HoldCause::Bounce,
         _ => HoldCause::None,
     }
 }
@@ -128,6 +129,10 @@ impl Explainer<'_> {
             State::Held if hold_cause == HoldCause::Quarantine => {
                 let why = r.last_reply.as_ref().map(|reply| reply.quarantine.as_str());
                 (Reason::Held, with(QUARANTINE_HOLD.to_owned(), why))
+            }
+            State::Held if hold_cause == HoldCause::Bounce => {
+                let last = r.last_reply.as_ref().map(format_reply);
+                (Reason::Held, with("held because this bounce cannot be delivered".to_owned(), last.as_deref()))
             }
             State::Held => (Reason::Held, held_by(&m.record)),
             State::Leased => (Reason::Delivering, format!("being delivered by {}", r.holder)),

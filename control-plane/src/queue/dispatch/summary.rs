@@ -12,7 +12,7 @@ use sealane_wire::v1::{self, queued_recipient::Reason};
 use std::{cmp::Reverse, collections::HashMap};
 
 /// Number of scheduler slots that a summary tallies before it releases the index lock.
-const PART: usize = 1 << 15;
+pub(super) const PART: usize = 1 << 15;
 /// How long a failure explains attempts that are still running, in milliseconds. Twice
 /// the default timeout for a greeting.
 const RECENT_MS: u64 = 600_000;
@@ -99,6 +99,7 @@ impl Dispatch {
             provider: self.provider_of(domain).unwrap_or_default(),
             cause,
             failure_offset,
+            awaits_recipients: all.deferred > 0 && all.awaiting_recipients == all.deferred,
         }
     }
 

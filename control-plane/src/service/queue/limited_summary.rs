@@ -47,6 +47,7 @@ impl Tally {
         let commonest = self.reasons.into_iter().max_by_key(|(_, (count, ..))| *count);
         let (kind, (_, first, cause)) = commonest.unwrap_or_default();
         v1::DestinationSummary {
+            awaits_recipients: false,
             destination,
             waiting: self.waiting,
             oldest_at_ms: self.oldest_at_ms.unwrap_or(0),

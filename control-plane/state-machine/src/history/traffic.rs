@@ -65,14 +65,14 @@ pub(crate) fn count_accepted<T>(s: &mut ApplyContext<'_, T>, m: &v1::MessageReco
 }
 
 /// Counts a result that takes effect. `before` is the recipient's record without that result.
-pub(crate) fn count_result<T>(
+pub(crate) fn count_result<T: ReadTables>(
     s: &mut ApplyContext<'_, T>,
     m: &v1::MessageRecord,
     before: &v1::RecipientRecord,
     result: &v1::RecipientResult,
-) {
+) -> Result<(), TableError> {
     if !is_from_client(m.entry.as_ref()) {
-        return;
+        return Ok(());
     }
     match result.outcome() {
         Outcome::Delivered => {
@@ -80,9 +80,14 @@ pub(crate) fn count_result<T>(
             *verification_counter(&mut s.traffic, result.tls.as_ref()) += 1;
         }
         Outcome::Failed => s.traffic.bounced += 1,
-        Outcome::Deferred if before.last_attempt_ms == 0 => s.traffic.deferred += 1,
+        Outcome::Deferred if before.last_attempt_ms == 0 => {
+            let awaits_recipient = result.reply.as_ref().is_some_and(v1::Reply::awaits_recipient);
+            let is_healthy = awaits_recipient && reached(s.tables)? >= gates::MONITORING;
+            s.traffic.deferred += u64::from(!is_healthy);
+        }
         Outcome::Deferred | Outcome::Unspecified => {}
     }
+    Ok(())
 }
 
 /// Selects the counter for a delivery by how its next hop was authenticated. An unknown result of

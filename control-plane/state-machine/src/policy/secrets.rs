@@ -96,7 +96,7 @@ fn needed_secrets(document: &mut v1::Document) -> Vec<NeededSecret<'_>> {
             let secret = |(field, value)| NeededSecret { field, public: &[], value };
             all.into_iter().map(secret).collect()
         }
-        Some(Kind::Content(_) | Kind::Access(_) | Kind::Expectation(_)) | None => Vec::new(),
+        Some(Kind::Content(_) | Kind::Access(_) | Kind::Expectation(_) | Kind::Notices(_)) | None => Vec::new(),
     }
 }
 

@@ -59,7 +59,7 @@ pub(crate) fn results<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::Result
     let mut history_rows = history::Results::new(dsn.as_ref());
     let mut settled = Vec::with_capacity(current.len());
     for (n, (mut r, result)) in current {
-        traffic::count_result(s, &m, &r, &result);
+        traffic::count_result(s, &m, &r, &result)?;
         let relay = std::mem::take(&mut r.holder);
         record_result(s.now, &m, &mut r, result);
         if !matches!(r.state(), State::Waiting | State::Held) {

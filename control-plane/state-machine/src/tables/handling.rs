@@ -51,7 +51,7 @@ impl Table {
     /// Returns how this table is backed up, erased and forgotten.
     pub const fn handling(self) -> Handling {
         use Erased::{Eventually, WhenChanged, WhenDeleted};
-        use InBackup::{Always, Encrypted};
+        use InBackup::{Always, Encrypted, Never};
         use OnForget::{Keeps, NoAddress, Removes};
         let (backup, erased, forget) = match self {
             Self::Message | Self::Recipient | Self::Notice => (Always, WhenDeleted, Keeps),
@@ -68,6 +68,8 @@ impl Table {
             Self::Suppression | Self::LearntKey => (Always, WhenDeleted, Removes),
             Self::TlsRefusal => (Encrypted, WhenChanged, Removes),
             Self::Throttle | Self::WarmUp => (Encrypted, WhenDeleted, NoAddress),
+            // A restored cluster has other surroundings, which it observes anew.
+            Self::Observation => (Never, Eventually, NoAddress),
 
             Self::History | Self::Refusal | Self::Event => (Encrypted, WhenDeleted, Removes),
             Self::HistoryIndex | Self::Reported => (Encrypted, Eventually, NoAddress),

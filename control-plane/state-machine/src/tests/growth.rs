@@ -44,7 +44,7 @@ fn growth(table: Table) -> Growth {
         | Table::Certified | Table::PolicyHistory | Table::StsPolicy | Table::TlsReport
         | Table::TlsReceived | Table::TlsRefusal | Table::Throttle | Table::WarmUp
         | Table::Suppression | Table::Reported | Table::LearntKey
-        | Table::DmarcReport | Table::DmarcReceived
+        | Table::DmarcReport | Table::DmarcReceived | Table::Observation
         | Table::Revocation | Table::Traffic | Table::Refusal | Table::Pickup
         | Table::Idempotency | Table::IdempotencyIndex
         | Table::Event | Table::EventConsumer

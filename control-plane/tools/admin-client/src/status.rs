@@ -40,6 +40,8 @@ pub struct ClusterView {
     pub lost_keys: Vec<String>,
     /// Each node's address, and when its identity expires in Unix milliseconds.
     pub identity_expiries: Vec<(String, u64)>,
+    /// Each node's id, the address at which it has answered, and the one that its configuration advertises.
+    pub addresses: Vec<(u64, String, String)>,
     /// Those of `causes` that are about a node of another cluster.
     pub other_clusters: Vec<String>,
 }
@@ -59,6 +61,7 @@ pub async fn gather(cluster: &Cluster) -> Result<ClusterView, Unreachable> {
         full: survey.full(),
         lost_keys: survey.lost_keys(),
         identity_expiries: survey.identity_expiries(),
+        addresses: survey.addresses(),
         other_clusters: causes(&survey.of_other_clusters),
     })
 }

@@ -22,6 +22,7 @@ pub(crate) fn route(document: &v1::Document) -> Option<&v1::Route> {
         | Kind::Directory(_)
         | Kind::Webhook(_)
         | Kind::Expectation(_)
+        | Kind::Notices(_)
         | Kind::Access(_) => None,
     }
 }
@@ -39,6 +40,7 @@ fn route_mut(document: &mut v1::Document) -> Option<&mut v1::Route> {
         | Kind::Directory(_)
         | Kind::Webhook(_)
         | Kind::Expectation(_)
+        | Kind::Notices(_)
         | Kind::Access(_) => None,
     }
 }

@@ -9,6 +9,7 @@ use crate::{
     domain::YamlDomain,
     expectation::YamlExpectation,
     flow::YamlFlow,
+    notices::YamlNotices,
     protection::{YamlProtection, user_key::YamlUserKey},
     submitter::YamlSubmitter,
     webhook::YamlWebhook,
@@ -41,6 +42,7 @@ pub fn schema() -> Value {
         of::<YamlDirectory>(&mut generator, "Directory"),
         of::<YamlWebhook>(&mut generator, "Webhook"),
         of::<YamlExpectation>(&mut generator, "Expectation"),
+        of::<YamlNotices>(&mut generator, "Notices"),
     ];
     let mut definitions = Value::Object(generator.take_definitions(true));
     if let Some(level) = definitions.pointer_mut("/YamlTls/properties/level") {

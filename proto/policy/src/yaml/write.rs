@@ -9,6 +9,7 @@ use crate::{
     domain::YamlDomain,
     expectation::YamlExpectation,
     flow::YamlFlow,
+    notices::YamlNotices,
     protection::{YamlProtection, user_key::YamlUserKey},
     submitter::YamlSubmitter,
     webhook::YamlWebhook,
@@ -45,6 +46,7 @@ pub fn readable(documents: &[v1::Document]) -> Vec<impl Serialize> {
                 Kind::Directory(x) => Yaml::Directory(Box::new(YamlDirectory::readable(x))),
                 Kind::Webhook(x) => Yaml::Webhook(YamlWebhook::readable(x)),
                 Kind::Expectation(x) => Yaml::Expectation(YamlExpectation::readable(x)),
+                Kind::Notices(x) => Yaml::Notices(YamlNotices::readable(x)),
             })
         })
         .collect()

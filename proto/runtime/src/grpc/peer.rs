@@ -6,7 +6,7 @@ use crate::{
 };
 use anyhow::{Context as _, ensure};
 use futures_util::{FutureExt, future::Fuse, future::FusedFuture};
-use sealane_records::v1::CertificateFacts;
+use sealane_records::v1::{CertificateFacts, Validity};
 use sealane_types::AccessScope;
 use std::{
     io,
@@ -66,10 +66,11 @@ pub(super) struct PeerConnection {
 impl PeerConnection {
     /// Identifies the peer after the handshake. Fails unless it is a workload of our cluster.
     pub(super) fn new(stream: TlsStream, identity: &Identity) -> anyhow::Result<Self> {
-        let chain = stream.get_ref().1.peer_certificates();
-        let (workload, scope, certificate) = peer_certificate(chain.context("no certificate")?)?;
+        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+        let validity = Validity::of_seconds(crate::pem::validity(chain.first().context("no certificate")?)?);
+        let (workload, scope, certificate) = peer_certificate(chain)?;
         ensure!(workload.cluster == identity.workload().cluster, "{workload} belongs to another cluster");
-        let verdict = identity.revocations().judge(&certificate);
+        let verdict = identity.revocations().judge(&certificate, validity);
         Ok(Self {
             stream,
             peer: Arc::new(Peer { workload, certificate, scope, person: None, is_revoked: verdict.is_revoked }),

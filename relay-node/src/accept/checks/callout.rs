@@ -9,8 +9,9 @@ use crate::{
 };
 use moka::sync::Cache;
 use sealane_types::{DAY_SECONDS, EnhancedStatus, Mailbox, Reply, sanitize};
+use sealane_wire::v1;
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -25,6 +26,8 @@ const NEGATIVE_TTL: Duration = Duration::from_secs(300);
 /// How long callouts for a domain are suspended after one timed out. Each callout that waits keeps
 /// an inbound connection busy.
 const TIMEOUT_BACKOFF: Duration = Duration::from_secs(60);
+/// How long a callout without a result is reported, unless another one follows.
+const FAILURE_LIFETIME: Duration = Duration::from_secs(3600);
 /// The capacity of the cache of existing mailboxes.
 const MAX_EXISTING: u64 = 50_000;
 /// The capacity of the cache of rejected mailboxes.
@@ -66,6 +69,8 @@ pub(crate) struct RecipientVerifier {
     /// The Domain documents whose latest callout timed out, and when. Domains would not do as keys,
     /// because a client can invent any number of subdomains.
     timed_out: Mutex<HashMap<String, Instant>>,
+    /// The Domain documents whose latest callout has deferred its recipient, each with the time and the cause.
+    failed: Mutex<BTreeMap<String, (Instant, String)>>,
 }
 
 impl RecipientVerifier {
@@ -75,7 +80,20 @@ impl RecipientVerifier {
             existing: cache::lru(MAX_EXISTING),
             refused: cache::lru(MAX_REFUSED),
             timed_out: Mutex::default(),
+            failed: Mutex::default(),
         }
+    }
+
+    /// Returns the domains whose recipients are deferred, because their callouts have no result.
+    pub(crate) fn failures(&self) -> Vec<v1::CalloutFailure> {
+        let mut failed = self.failed();
+        failed.retain(|_, (at, _)| at.elapsed() < FAILURE_LIFETIME);
+        let failures = failed.iter().map(|(document, (_, cause))| (document.clone(), cause.clone()));
+        failures.map(|(document, cause)| v1::CalloutFailure { document, cause }).collect()
+    }
+
+    fn failed(&self) -> MutexGuard<'_, BTreeMap<String, (Instant, String)>> {
+        self.failed.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Checks that `mailbox` exists, from the cache or by a callout. `identity` is the cache key,
@@ -89,8 +107,11 @@ impl RecipientVerifier {
             (Some(CachedResult { rejection: Some(no), .. }), Some(age)) if age < NEGATIVE_TTL => {
                 return Err(refused(no));
             }
-            _ => self.ask(mailbox, document).await,
+            _ => self.ask(mailbox, document.clone()).await,
         };
+        if !matches!(result, CalloutResult::Unknown(_) | CalloutResult::TimedOut) {
+            self.failed().remove(&document);
+        }
         match result {
             CalloutResult::Accepted => {
                 self.remember(identity, None);
@@ -122,6 +143,7 @@ impl RecipientVerifier {
                 if kept {
                     return Ok(());
                 }
+                self.failed().insert(document, (Instant::now(), why));
                 let text = "This recipient cannot be checked now, try again later";
                 Err(Refused { reply: Reply::new(451, (4, 4, 1), text), why: Refusal::Recipient })
             }
@@ -231,12 +253,13 @@ mod tests {
             let result = check(unknown).await.unwrap_err();
             assert!(result.starts_with("451 4.4.1 "), "{result}");
         }
+        assert_eq!(recipients.failures()[0].cause, "connection refused");
         advance(MAX_STALE_AGE).await;
         assert!(check("bob").await.is_err());
 
         set_result.send_replace(CalloutResult::Accepted);
         assert_eq!(check("eve").await, Ok(()), "somebody made it");
-        assert_eq!(*asked.borrow(), 7);
+        assert_eq!((*asked.borrow(), recipients.failures()), (7, Vec::new()));
 
         set_result.send_replace(CalloutResult::NeedsSmtpUtf8);
         let result = check("j\u{fc}rgen").await.unwrap_err();

@@ -19,8 +19,8 @@ use crate::{
     },
     queue::lease::{ControlPlane, Envelope, HopFailure, Lease, LeaseClock, RecipientOutcome},
 };
-use sealane_policy::{Destination, PolicySnapshot};
-use sealane_types::classifier::Stage;
+use sealane_policy::{Destination, PolicySnapshot, WatchedRoute};
+use sealane_types::{Mailbox, classifier::Stage};
 use tokio::time::Instant;
 
 /// An attempt that may try its hops, with the first entry of its route.
@@ -124,6 +124,14 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         }
     }
 
+    /// Opens a session with a route, and ends it with QUIT. The route log gets the result.
+    pub(crate) async fn probe(&self, route: &WatchedRoute) -> Option<()> {
+        let policy = self.current_policy().await.ok()?;
+        let envelope = Envelope::for_callout(Mailbox::parse(&format!("postmaster@{}", route.domain)).ok()?)?;
+        let (cx, first) = self.begin(&envelope, None, &policy, &route.entry, Grouping::default()).await.ok()?;
+        self.try_hops(&envelope, None, AttemptContext { is_probe: true, ..cx }, first).await.ok().map(drop)
+    }
+
     /// Waits for the domain's turn, resolves the first entry of the route, and chooses the source
     /// address. A callout has no `lease`.
     async fn begin<'a>(
@@ -169,6 +177,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             // Time spent on DNS does not count against the deadline.
             until: until + resolving.elapsed(),
             uses_failover_timeout: false,
+            is_probe: false,
             mailboxes: policy.domains().serves(&envelope.destination),
             sends_utf8_header: policy.destinations().sends_utf8_header(envelope.destination.as_str()) == Some(true),
             requirements: Requirements::default(),

@@ -2,7 +2,7 @@
 //! A route that is not a list has one entry, and so has a domain without a route: its MX records.
 use super::{DeliveryEngine, progress::Progress, waits::AttemptContext};
 use crate::{
-    delivery::send::connect::Requirements,
+    delivery::{report::route_log::Opening, send::connect::Requirements},
     queue::lease::{ControlPlane, Envelope, HopFailure, OutcomeKind},
     resolve::{Endpoint, Hop, HopSource, ResolveError, Resolved, StaticRoute, sts::Mode},
 };
@@ -55,6 +55,16 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     ) -> Result<ResolvedEntry, Box<HopFailure>> {
         let entry = destination.entries().nth(position);
         let entry = entry.expect("an attempt counts the entries of this destination");
+        let resolved = self.resolve_hosts(envelope, entry, position).await;
+        resolved.inspect_err(|failure| self.note_opening(envelope, destination, position, Opening::Unresolved(failure)))
+    }
+
+    async fn resolve_hosts(
+        &self,
+        envelope: &Envelope,
+        entry: &Destination,
+        position: usize,
+    ) -> Result<ResolvedEntry, Box<HopFailure>> {
         let mut resolved = match entry.socket() {
             Some(path) => Resolved::unix_socket(path),
             None => {
@@ -80,15 +90,9 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         for hop in &mut resolved.hops {
             hop.entry = position;
         }
-        // Without a static route, the certificate must match the recipient domain. An MX host name
-        // comes from DNS and proves nothing about the destination.
-        let name = match resolved.hops.first() {
-            Some(hop) if hop.source != HopSource::Exchange => hop.host.as_str(),
-            _ => envelope.destination.as_str(),
-        };
         let requirements = match entry.socket() {
             Some(_) => Requirements::default(),
-            None => Requirements::new(entry, envelope, &resolved, name)?,
+            None => Requirements::new(entry, envelope, &resolved)?,
         };
         Ok(ResolvedEntry { resolved, requirements })
     }
@@ -150,6 +154,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
                 Some(other) if failure.kind == OutcomeKind::Failed => other.clone(),
                 _ => failure,
             };
+            self.note_opening(progress.envelope(), cx.destination, hop.entry, Opening::Failed(&failure));
             progress.failed(&hop, failure);
         }
         sts

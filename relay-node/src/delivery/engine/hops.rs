@@ -9,7 +9,7 @@ use super::{
 use crate::{
     delivery::{
         prepare::{Prepared, form::Form},
-        report::{account, ledger::Ledger},
+        report::{account, ledger::Ledger, route_log::Opening},
         send::{
             connect::Requirement,
             connection::Connection,
@@ -54,7 +54,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         let destination = cx.destination;
         let mut progress = Progress::new(envelope, destination.entries().count());
         let mut sts = self.begin_entry(&mut cx, &mut progress, first);
-        let mut pooled = true;
+        let mut pooled = !cx.is_probe;
         for step in 0..MAX_STEPS {
             while let Some(position) = progress.next_entry() {
                 let entry = Box::pin(self.resolve_entry(envelope, destination, position)).await;
@@ -105,7 +105,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
                 sts = sts.after_tls_failure(&hop);
             }
             // If one idle connection was dead, others probably are too, so open a new one next.
-            pooled = !matches!(ended, Err(HopEnd::Stale));
+            pooled = !cx.is_probe && !matches!(ended, Err(HopEnd::Stale));
             let mut settled = Vec::new();
             match ended {
                 Ok(outcomes) => settled = progress.record_outcomes(&hop, outcomes),
@@ -151,6 +151,30 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         }
     }
 
+    /// Records the opening of a connection for TLS reports, and for the route watch.
+    fn record_opening(
+        &self,
+        envelope: &Envelope,
+        cx: &AttemptContext<'_>,
+        hop: &Hop,
+        opened: &Result<Connection, HopEnd>,
+    ) {
+        let requirement = cx.requirements.of(hop);
+        let opening = match opened {
+            Ok(connection) => {
+                self.count(envelope, hop, requirement, Ok(connection));
+                Opening::Ready(connection, requirement)
+            }
+            Err(HopEnd::Next(failure)) if failure.tls_caused => {
+                self.count(envelope, hop, requirement, Err(failure));
+                Opening::Failed(failure)
+            }
+            Err(HopEnd::Next(failure) | HopEnd::Login(failure) | HopEnd::Own(failure)) => Opening::Failed(failure),
+            Err(_) => return,
+        };
+        self.note_opening(envelope, cx.destination, hop.entry, opening);
+    }
+
     /// Runs one transaction with `hop`, on the `idle` connection or on a new one.
     async fn hop(
         &self,
@@ -168,17 +192,17 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         }
         let mut connection = match idle {
             Some(connection) => self.reuse(cx, connection, &key).await?,
-            None => self
-                .open(envelope, cx, hop, requirement)
-                .await
-                .inspect(|connection| self.count(envelope, hop, requirement, Ok(connection)))
-                .inspect_err(|end| match end {
-                    HopEnd::Next(failure) if failure.tls_caused => {
-                        self.count(envelope, hop, requirement, Err(failure));
-                    }
-                    _ => {}
-                })?,
+            None => {
+                let opened = self.open(envelope, cx, hop, requirement).await;
+                self.record_opening(envelope, cx, hop, &opened);
+                opened?
+            }
         };
+        if cx.is_probe {
+            let ended = connection.with_session(HopFailure::own((4, 0, 0), "a probe sends no mail"));
+            self.pool.retire(connection);
+            return Err(HopEnd::Final(ended));
+        }
         let offers = connection.capabilities();
         let fields = message.map(|m| extensions::fields(m.lease, m.form.fields(), offers));
         let content = message.zip(fields.as_ref()).map(|(message, fields)| {

@@ -56,6 +56,8 @@ pub(super) struct AttemptContext<'a> {
     pub(super) uses_failover_timeout: bool,
     /// Whether we serve the domain, so that its next hop performs final delivery.
     pub(super) mailboxes: bool,
+    /// Whether the attempt ends as soon as a new session is ready for MAIL.
+    pub(super) is_probe: bool,
     /// Whether the destination has `utf8Header: send`.
     pub(super) sends_utf8_header: bool,
     /// The TLS requirement for each host.

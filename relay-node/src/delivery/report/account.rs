@@ -43,6 +43,9 @@ pub(crate) fn record_session(remote: &str, tls: Option<&TlsFacts>) {
 pub(crate) fn settle(lease: &Lease, outcomes: &[RecipientOutcome], metrics: &DeliveryMetrics) {
     for outcome in outcomes {
         metrics.recipient(outcome.kind, outcome.tls_caused);
+        if let Some(provider) = lease.assumed_provider.as_deref().filter(|name| !name.is_empty()) {
+            metrics.provider_recipient(provider, outcome.kind);
+        }
         let mailbox =
             lease.envelope.recipients.iter().find(|r| r.number == outcome.number).map(|r| r.mailbox.to_string());
         let tls = outcome.tls.as_ref();

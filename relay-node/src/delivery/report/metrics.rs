@@ -6,13 +6,15 @@ use prometheus_client::{
 };
 
 sealane_runtime::metric_set! {
-    /// Prometheus counters; every label has a closed set of values.
+    /// Prometheus counters; every label has a closed set of values, or those that the policy names.
     #[derive(Debug, Clone)]
     pub struct DeliveryMetrics {
         /// Delivery attempts, one for each lease
         "sealane_delivery_attempts" => attempts: Counter,
         /// Recipients by outcome of an attempt
         "sealane_delivery_recipients" => recipients: Family<OutcomeLabel, Counter>,
+        /// Recipients at a provider that the policy defines, by outcome: delivered or bounced
+        "sealane_delivery_provider_recipients" => provider_recipients: Family<ProviderLabel, Counter>,
         /// Connections to other servers
         "sealane_delivery_connections" => connections: Family<ConnectionLabel, Counter>,
         /// TLS sessions to other servers by version
@@ -70,6 +72,12 @@ struct OutcomeLabel {
     tls_caused: YesNo,
 }
 
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct ProviderLabel {
+    provider: String,
+    outcome: &'static str,
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, EncodeLabelValue)]
 enum YesNo {
     Yes,
@@ -118,6 +126,15 @@ impl DeliveryMetrics {
     pub fn recipient(&self, outcome: OutcomeKind, tls_caused: bool) {
         let tls_caused = if tls_caused { YesNo::Yes } else { YesNo::No };
         self.recipients.get_or_create(&OutcomeLabel { outcome, tls_caused }).inc();
+    }
+    /// Counts the outcome for one recipient at a provider, if it is final.
+    pub(crate) fn provider_recipient(&self, provider: &str, outcome: OutcomeKind) {
+        let outcome = match outcome {
+            OutcomeKind::Delivered => "delivered",
+            OutcomeKind::Failed => "bounced",
+            OutcomeKind::Deferred => return,
+        };
+        self.provider_recipients.get_or_create(&ProviderLabel { provider: provider.to_owned(), outcome }).inc();
     }
     /// Counts a connection that was opened, was reused or failed.
     pub fn connection(&self, kind: ConnectionKind) {

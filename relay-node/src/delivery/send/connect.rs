@@ -10,7 +10,7 @@ use super::{
 use crate::{
     delivery::{DeliveryOptions, limits::slots::Slot},
     queue::lease::{Envelope, HopFailure},
-    resolve::{AddressGuard, Endpoint, Hop, ReportedPolicy, Resolved, hop_facts},
+    resolve::{AddressGuard, Endpoint, Hop, HopSource, ReportedPolicy, Resolved, hop_facts},
     tls::{CertificateFault, CertificateRequirement, TlsConnector, failed_with_host},
 };
 use sealane_policy::Destination;
@@ -56,15 +56,15 @@ pub(crate) struct Requirement {
 pub(crate) struct Requirements(BTreeMap<(usize, String), Requirement>);
 
 impl Requirements {
-    /// Combines the policy, DANE and MTA-STS into a requirement for each host. `name` is the
-    /// expected certificate name if the policy gives none. An error applies to all hosts, and none
+    /// Combines the policy, DANE and MTA-STS into a requirement for each host. An error applies to all hosts, and none
     /// may be contacted.
-    pub(crate) fn new(
-        entry: &Destination,
-        envelope: &Envelope,
-        resolved: &Resolved,
-        name: &str,
-    ) -> Result<Self, Box<HopFailure>> {
+    pub(crate) fn new(entry: &Destination, envelope: &Envelope, resolved: &Resolved) -> Result<Self, Box<HopFailure>> {
+        // Without a static route, the certificate must match the recipient domain. An MX host name
+        // comes from DNS and proves nothing about the destination.
+        let name = match resolved.hops.first() {
+            Some(hop) if hop.source != HopSource::Exchange => hop.host.as_str(),
+            _ => envelope.destination.as_str(),
+        };
         let tls = &entry.tls;
         let client_certificate = entry.route.as_ref().and_then(|route| route.client_certificate.as_ref());
         let by_policy = facts::certificate_requirement(tls, name)
@@ -129,6 +129,13 @@ impl Requirements {
     }
 }
 
+/// A session that is ready for MAIL.
+pub(crate) struct Session {
+    pub(crate) driver: Box<Driver<Stream>>,
+    tls: Option<TlsFacts>,
+    certificate_fault: Option<CertificateFault>,
+}
+
 /// The factory of outbound connections.
 #[derive(Debug)]
 pub(crate) struct Connector {
@@ -145,8 +152,7 @@ impl Connector {
         Self { hostname, relays: tls.for_relays(), silent_hosts: SilentHosts::default(), tls, guard, options }
     }
 
-    /// Opens a connection that is ready for MAIL: connects, negotiates and verifies TLS, sends EHLO
-    /// again, and authenticates with `login`. Only a Unix socket is opened without a `requirement`.
+    /// Opens a [session](Self::session) in a connection slot.
     ///
     /// # Cancel safety
     /// Cancelling drops the connection and frees its connection slot.
@@ -157,9 +163,32 @@ impl Connector {
         login: Option<Arc<Login>>,
         slot: Slot,
     ) -> Result<Connection, HopFailure> {
+        let Session { driver, tls, certificate_fault } = self.session(hop, requirement, login).await?;
+        Ok(Connection {
+            driver,
+            remote: hop.remote(),
+            tls,
+            certificate_fault,
+            transactions: 0,
+            only_domain: None,
+            slot,
+        })
+    }
+
+    /// Connects, negotiates and verifies TLS, sends EHLO again, and authenticates with `login`. Only a Unix socket is
+    /// opened without a `requirement`.
+    ///
+    /// # Cancel safety
+    /// Cancelling drops the connection.
+    pub(crate) async fn session(
+        &self,
+        hop: &Hop,
+        requirement: Option<&Requirement>,
+        login: Option<Arc<Login>>,
+    ) -> Result<Session, HopFailure> {
         let remote = hop.remote();
         let work = async {
-            let (driver, tls, certificate_fault) = match (&hop.address, requirement) {
+            let (mut driver, tls, certificate_fault) = match (&hop.address, requirement) {
                 (Endpoint::Unix(path), _) => (self.unix_socket(path).await?, None, None),
                 (Endpoint::Tcp(address), Some(requirement)) => {
                     let (driver, tls, fault) = self.secured(hop, *address, requirement, login).await?;
@@ -169,18 +198,9 @@ impl Connector {
                     return Err(HopFailure::own((4, 4, 1), "the host is not known any more"));
                 }
             };
-            let mut connection = Connection {
-                driver,
-                remote: remote.clone(),
-                tls,
-                certificate_fault,
-                transactions: 0,
-                only_domain: None,
-                slot,
-            };
-            match self.until_ready(&mut connection.driver).await {
-                Ok(()) => Ok(connection),
-                Err(failure) => Err(connection.with_session(failure)),
+            match self.until_ready(&mut driver).await {
+                Ok(()) => Ok(Session { driver, tls, certificate_fault }),
+                Err(failure) => Err(HopFailure { tls, ..failure }),
             }
         };
         work.await.map_err(|failure| {

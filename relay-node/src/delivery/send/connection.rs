@@ -7,6 +7,7 @@ use crate::{
 };
 use sealane_smtp::client::Capabilities;
 use sealane_types::{DomainName, TlsFacts};
+use sealane_wire::v1;
 use tokio::net::UnixStream;
 use tokio_rustls::client::TlsStream;
 use tokio_util::either::Either;
@@ -57,6 +58,12 @@ impl Connection {
     /// Returns the parameters of the TLS session, or `None` on a Unix socket.
     pub(crate) fn tls(&self) -> Option<&TlsFacts> {
         self.tls.as_ref()
+    }
+    /// Returns the validity period of the server's certificate.
+    pub(crate) fn certificate_validity(&self) -> Option<v1::Validity> {
+        let Either::Left(stream) = &self.driver.stream else { return None };
+        let own = stream.get_ref().1.peer_certificates()?.first()?;
+        sealane_runtime::pem::validity(own).ok().map(v1::Validity::of_seconds)
     }
     /// Adds the remote host and the TLS session to a failure that occurred on this connection.
     pub(crate) fn with_session(&self, failure: HopFailure) -> HopFailure {

@@ -161,6 +161,11 @@ impl HopFailure {
         self.timed_out = true;
         self
     }
+    /// Describes the failure to an operator. The text may quote the server.
+    pub(crate) fn describe(&self) -> String {
+        let what = if self.reply.code == 0 { self.reply.text.clone() } else { self.reply.to_string() };
+        if self.remote.is_empty() { what } else { format!("{}: {what}", self.remote) }
+    }
     /// The same failure for every recipient of the lease.
     pub(crate) fn for_all(&self, envelope: &Envelope) -> Vec<RecipientOutcome> {
         let is_shared = envelope.recipients.len() > 1 && self.stage != Stage::Unknown;

@@ -2,11 +2,11 @@
 //! enqueue.
 use super::{Index, TimeContext, TrackedLease};
 use crate::{
-    queue::dispatch::{expires_at, failing_routes::last_error, routing, sender},
+    queue::dispatch::{expires_at, failing_routes::last_error, routing, sender, troubles},
     raft::EffectBatch,
 };
 use sealane_mutants::mutant;
-use sealane_scheduler::{BloomFilter, Limits, Mail, NewItem, destination_domain};
+use sealane_scheduler::{BloomFilter, Limits, Mail, NewItem, Trouble, destination_domain};
 use sealane_state_machine::{Effect, queries::StoredMessage};
 use sealane_types::MessageId;
 use sealane_wire::v1::{self, recipient_record::State};
@@ -130,6 +130,7 @@ impl Index {
                 .with_sender(envelope.map_or("", |e| e.reverse_path.as_str()))
                 .with_message_id(entry.map_or("", |e| e.message_id.as_str())),
             uneven: false,
+            trouble: Trouble::None,
         };
         let mut waiting: BTreeMap<String, NewItem<'_>> = BTreeMap::new();
         let mut last: BTreeMap<String, (u64, &v1::Reply)> = BTreeMap::new();
@@ -154,6 +155,9 @@ impl Index {
                     // A held recipient is never leased, so its time counts only if all are held.
                     (item.held, item.due_ms) = (item.held, item.due_ms).min((held, due_ms));
                     item.expires_ms = item.expires_ms.min(expires_ms);
+                    if matches!(item.trouble, Trouble::None | Trouble::AwaitsRecipient) {
+                        item.trouble = troubles::of(&m.record, n, r);
+                    }
                     item.bloom_filter = item.bloom_filter.with_recipient(given.map_or("", |g| g.mailbox.as_str()));
                 }
                 State::Leased if mutant!(OffersLeased) => {

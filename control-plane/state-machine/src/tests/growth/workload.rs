@@ -247,7 +247,10 @@ impl Workload {
         let questions = questions.into();
         let refusal = v1::TlsRefusal { network: self.new_name(), ..Default::default() };
         let clients = vec![refusal];
+        let backup = v1::observation::About::Backup(v1::BackupObservation::default());
+        let observation = Some(v1::Observation::new(&self.new_name(), backup));
         for op in [
+            Op::PutObservation(Box::new(v1::PutObservationOp { observation, expected_revision: None })),
             Op::Throttle(v1::ThrottleRequest { questions }),
             Op::NoteTlsRefusals(v1::NoteTlsRefusalsRequest { clients }),
         ] {
