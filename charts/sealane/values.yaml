@@ -156,6 +156,8 @@ monitoring:
     queueOldestHours: 122
     queueMessages: 100000
     syncSeconds: 0.25
+    # Where your people read the page trouble.md of the manual. Each alert's runbook_url adds its section.
+    runbookUrl: docs/trouble.md
   # A ConfigMap with a Grafana dashboard, for the sidecar that collects those with this label.
   dashboard:
     enabled: false

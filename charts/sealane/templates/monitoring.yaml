@@ -34,6 +34,7 @@ spec:
   {{- $text = $text | replace "QUEUE_OLDEST_SECONDS" (mulf $rule.queueOldestHours 3600 | int | toString) }}
   {{- $text = $text | replace "QUEUE_MESSAGES" ($rule.queueMessages | int | toString) }}
   {{- $text = $text | replace "SYNC_SECONDS" (toString $rule.syncSeconds) }}
+  {{- $text = $text | replace "RUNBOOK_URL" ($rule.runbookUrl | default "docs/trouble.md") }}
   {{- $text | nindent 2 }}
 ---
 {{- end }}
