@@ -1,5 +1,5 @@
 //! Checks the certificate that the relays obtain by ACME.
-use super::{Finding, fail, ok, warn};
+use super::{Finding, fail, ok, runbook, under, warn};
 use sealane_admin_client::{
     acme::{Usage, describe, in_use},
     text::age,
@@ -17,7 +17,7 @@ const RETRY: &str =
 /// Checks the certificate if the relays use ACME, and then also returns its state.
 pub async fn check(cluster: &Cluster, policy: &v1::PolicySet, usage: Usage) -> (Vec<Finding>, Option<v1::AcmeState>) {
     match in_use(cluster, usage).await {
-        Ok(Some(state)) => (evaluate(&state, policy, now_ms()), Some(state)),
+        Ok(Some(state)) => (under(runbook::ACME, evaluate(&state, policy, now_ms())).collect(), Some(state)),
         Ok(None) => (Vec::new(), None),
         Err(e) => {
             let finding = warn(SUBJECT, unreached::describe(&e), "try again");

@@ -4,7 +4,7 @@
 //! The findings are at most warnings, because mail flows meanwhile.
 mod assessment;
 
-use super::{Finding, ok, warn};
+use super::{Finding, advise, ok};
 use assessment::{Assessment, Cut, Outlook, Reach, Volume, assess};
 use sealane_admin_client::text::{age, size};
 use sealane_cluster_admin::{Cluster, NODE_TIMEOUT};
@@ -101,7 +101,7 @@ fn reach(subject: &str, reach: &Reach, settings: Settings) -> Finding {
             format!("{found}; at today's rate {cause} will cut them to {}, although {keep}", age(age_ms))
         }
     };
-    warn(subject, text, advice.join(", and "))
+    advise(subject, text, advice.join(", and "))
 }
 
 fn free_space(volumes: &[Volume]) -> Finding {
@@ -122,7 +122,7 @@ fn free_space(volumes: &[Volume]) -> Finding {
         "enlarge the volume of {}, which would not hold the mail of one day: see docs/growth.md",
         too_small.join(", ")
     );
-    warn(subject, lines.join("\n"), help)
+    advise(subject, lines.join("\n"), help)
 }
 
 fn describe(volume: &Volume) -> String {

@@ -1,6 +1,6 @@
 //! Warns about certified mail whose recipients cannot answer, because it has no pick-up link and no
 //! Content document trusts their signatures.
-use super::{Finding, warn};
+use super::{Finding, advise};
 use sealane_cluster_admin::Cluster;
 use sealane_evidence::certified::Offer;
 use sealane_policy::PolicySnapshot;
@@ -64,7 +64,7 @@ fn evaluate(policy: &v1::PolicySet, open: &[Offer], uses_pickup: bool) -> Option
                 "{to} cannot accept the offer from {from} by a signed reply: \
                  no Content document trusts a signature on such mail"
             );
-            return Some(warn(SUBJECT, text, HELP));
+            return Some(advise(SUBJECT, text, HELP));
         }
     }
     let has_trust =
@@ -77,7 +77,7 @@ fn evaluate(policy: &v1::PolicySet, open: &[Offer], uses_pickup: bool) -> Option
         "Flow/{flow} asks for certified delivery, but no signed reply can count: \
          no Content document trusts any signature"
     );
-    (!uses_pickup && !kinds().any(has_trust)).then(|| warn(SUBJECT, text, HELP))
+    (!uses_pickup && !kinds().any(has_trust)).then(|| advise(SUBJECT, text, HELP))
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
 //! Checks the health of the cluster, as its nodes report it.
 use super::{
-    Finding, capacity, certified, clock_jumps, fail, held, identities, links, lost_bounces, next_hops, ok,
-    relay_health, replicas, revoked, routes, stale_policy, suppression, timestamps, warn, webhooks, zones,
+    Finding, advise, backups, bounce_surge, capacity, certified, clock_jumps, fail, held, identities, links,
+    lost_bounces, moved, next_hops, ok, relay_health, replicas, revoked, routes, runbook, stale_policy, suppression,
+    timestamps, under, warn, webhooks, zones,
 };
 use sealane_admin_client::{
     nodes::describe,
@@ -9,7 +10,8 @@ use sealane_admin_client::{
     status::{ClusterView, gather, group_name},
 };
 use sealane_cluster_admin::{Cluster, NODE_TIMEOUT, PeerReports, Reachability, TWO_CLUSTERS_ADVICE};
-use sealane_runtime::world::now_ms;
+use sealane_policy::PolicySnapshot;
+use sealane_runtime::{blocking, world::now_ms};
 use sealane_wire::{
     UNFINISHED_RESTORE_ADVICE,
     v1::{self, node_info::Kind, restore_record::State},
@@ -28,6 +30,10 @@ pub struct ClusterReport {
     pub findings: Vec<Finding>,
     /// The current policy, if it could be fetched.
     pub policy: Option<v1::PolicySet>,
+    /// What that policy says about notices.
+    pub notices: Option<v1::NoticeSettings>,
+    /// Whether every group has a quorum and the policy was fetched, so that a finding which is missing is gone.
+    pub is_complete: bool,
     /// The nodes and shards that the search for held mail did not reach.
     pub held_mail_gaps: Option<v1::Gaps>,
     /// What the relays report about their surroundings.
@@ -41,7 +47,7 @@ pub struct ClusterReport {
 pub fn no_cluster(cause: String) -> Finding {
     let help = "is a control-plane node running, and are address and identity right? sealane --help says how they \
                 are given";
-    fail("cluster", cause, help)
+    fail("cluster", cause, help).under(runbook::QUORUM)
 }
 
 /// Returns the finding for running nodes whose volume key is no longer where they will look for it.
@@ -60,7 +66,7 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
         }
     };
     // Ask concurrently, because a node that hangs costs each of these a timeout.
-    let (nodes, reports, held, routes, timestamps, jump, relays, mut appendix, bounces, revisions, expiry, policy) = tokio::join!(
+    let (nodes, reports, held, routes, timestamps, jump, relays, mut appendix, observations, revisions, expiry, policy) = tokio::join!(
         Box::pin(cluster.first_node_list()),
         Box::pin(cluster.peer_reports()),
         Box::pin(held::check(cluster)),
@@ -69,7 +75,7 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
         Box::pin(clock_jumps::check(cluster)),
         Box::pin(relay_health::fetch(cluster)),
         Box::pin(capacity::check(cluster)),
-        Box::pin(lost_bounces::check(cluster)),
+        Box::pin(cluster.observations()),
         Box::pin(stale_policy::fetch(cluster)),
         Box::pin(held::check_expiry(cluster)),
         Box::pin(current_within(cluster, NODE_TIMEOUT))
@@ -78,45 +84,65 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
     let zones = nodes.as_ref().ok().and_then(zones::check);
     let nodes = nodes.ok().map(|reply| reply.nodes);
     let members = nodes.as_deref().unwrap_or_default();
-    let mut all = evaluate(&view, members, &reports, now_ms());
-    all.extend(zones);
-    if nodes.is_some() {
-        all.push(Box::pin(check_relays(cluster, members)).await);
-        all.extend(members.iter().filter_map(outdated));
-    }
     let is_unreachable = |n: &&v1::NodeInfo| matches!(reports.of(n), Some(Reachability::Unreachable { .. }));
     let unreachable: Vec<_> = members.iter().filter(is_unreachable).collect();
-    all.extend(Box::pin(revoked::check(cluster, &unreachable)).await);
-    all.extend(held);
+    let moved = moved::check(&view, &unreachable);
+    let mut all = evaluate(&view, members, &reports, now_ms());
+    if !moved.is_empty() {
+        let stuck = all.iter_mut().filter(|finding| finding.runbook == runbook::QUORUM);
+        stuck.for_each(|finding| {
+            "nodes run at other addresses: see the findings on `address`".clone_into(&mut finding.help)
+        });
+    }
+    all.extend(zones);
+    if nodes.is_some() {
+        all.push(Box::pin(check_relays(cluster, members)).await.under(runbook::RELAY));
+        all.extend(under(runbook::RELAY, members.iter().filter_map(outdated)));
+    }
+    all.extend(under(runbook::NODE, Box::pin(revoked::check(cluster, &unreachable)).await));
+    all.extend(under(runbook::HELD, held));
     all.extend(routes);
     all.extend(timestamps);
-    all.extend(jump);
+    all.extend(under(runbook::CLOCK, jump));
     let policy = policy.ok();
+    let observations = observations.unwrap_or_default();
     if let Some(policy) = &policy {
-        let renew = |what: String| warn("policy", what, "renew it in the policy");
-        all.extend(expiring(&policy.documents).into_iter().map(renew));
-        all.extend(next_hops::check(policy));
+        let renew = |what: String| warn("policy", &what, "renew it in the policy").about(what);
+        all.extend(under(runbook::POLICY_EXPIRY, expiring(&policy.documents).into_iter().map(renew)));
+        all.extend(next_hops::check(&observations, now_ms()));
         all.extend(Box::pin(certified::check(cluster, policy)).await);
-        all.extend(Box::pin(webhooks::check(cluster, policy)).await);
+        all.extend(under(runbook::WEBHOOK, Box::pin(webhooks::check(cluster, policy)).await));
         all.extend(Box::pin(suppression::check(cluster, policy)).await);
     }
+    let snapshot = policy.as_ref().and_then(|set| blocking::in_place(|| PolicySnapshot::from_wire(set)).ok());
+    let notices = snapshot.as_ref().map(PolicySnapshot::notice_settings);
+    let snapshot = snapshot.unwrap_or_default();
+    let (bounces, surges) = tokio::join!(
+        Box::pin(lost_bounces::check(cluster, &snapshot, now_ms())),
+        Box::pin(bounce_surge::check(cluster, snapshot.notices().effective_grace_ms(), now_ms()))
+    );
     appendix.extend(policy.iter().flat_map(policy_warnings));
-    appendix.extend(links::check(members, &reports, &relays));
-    appendix.extend(identities::check(&view, members, &relays, now_ms()));
-    appendix.extend(bounces);
-    appendix.extend(stale_policy::check(&revisions, &relays));
-    appendix.extend(expiry);
-    ClusterReport { findings: all, policy, held_mail_gaps, relays, appendix }
+    appendix.extend(under(runbook::NODE, links::check(members, &reports, &relays)));
+    appendix.extend(under(runbook::IDENTITY, identities::check(&view, members, &relays, now_ms())));
+    appendix.extend(under(runbook::LOST_BOUNCE, bounces));
+    appendix.extend(under(runbook::RELAY, stale_policy::check(&revisions, &relays)));
+    appendix.extend(under(runbook::HELD, expiry));
+    appendix.extend(moved);
+    appendix.extend(under(runbook::CLIENT_IDENTITY, identities::check_clients(&observations, now_ms())));
+    appendix.extend(under(runbook::BACKUP, backups::check(&observations, snapshot.notices(), now_ms())));
+    appendix.extend(under(runbook::BOUNCE_SURGE, surges));
+    let is_complete = policy.is_some() && view.groups.iter().all(|group| group.quorum);
+    ClusterReport { findings: all, policy, notices, is_complete, held_mail_gaps, relays, appendix }
 }
 
 /// Returns the warnings of `policy lint` about the stored policy, and the cases that no longer hold.
 fn policy_warnings(policy: &v1::PolicySet) -> Vec<Finding> {
-    let mut all = sealane_runtime::blocking::in_place(|| stored_warnings(policy));
+    let mut all = blocking::in_place(|| stored_warnings(policy));
     let more = all.len().saturating_sub(MAX_POLICY_WARNINGS);
     all.truncate(MAX_POLICY_WARNINGS);
     all.extend((more > 0).then(|| format!("there are {more} more warnings")));
     let help = "correct it with sealane policy edit. To see all warnings: sealane policy get | sealane policy lint -";
-    all.into_iter().map(|text| warn("policy document", text, help)).collect()
+    all.into_iter().map(|text| advise("policy document", text, help)).collect()
 }
 
 /// Counts the relays among `nodes`. If there is none, it asks the other nodes too, because relays
@@ -145,7 +171,7 @@ fn relays(nodes: &[v1::NodeInfo]) -> Finding {
 fn outdated(relay: &v1::NodeInfo) -> Option<Finding> {
     let text = format!("{} handles no mail: {}", relay.name, relay.outdated);
     let help = "upgrade it, or take that field out of the policy";
-    (!relay.outdated.is_empty()).then(|| fail("relay node", text, help))
+    (!relay.outdated.is_empty()).then(|| fail("relay node", text, help).about(&relay.name))
 }
 
 fn evaluate(view: &ClusterView, nodes: &[v1::NodeInfo], reports: &PeerReports, now: u64) -> Vec<Finding> {
@@ -164,7 +190,7 @@ fn evaluate(view: &ClusterView, nodes: &[v1::NodeInfo], reports: &PeerReports, n
                      restore its backup into a new cluster"
                 )
             };
-            all.push(warn("node", describe(node, since_ms, now), help));
+            all.push(warn("node", describe(node, since_ms, now), help).about(&node.name).under(runbook::NODE));
             unreachable.push(node.node_id);
         }
     }
@@ -182,7 +208,7 @@ fn evaluate(view: &ClusterView, nodes: &[v1::NodeInfo], reports: &PeerReports, n
         } else {
             REVIVE
         };
-        all.push(warn("cluster", format!("not reached: {}", cause.trim()), help));
+        all.push(advise("cluster", format!("not reached: {}", cause.trim()), help));
     }
     let stuck: Vec<_> = view.groups.iter().filter(|g| !g.quorum).collect();
     if stuck.is_empty() {
@@ -201,9 +227,9 @@ fn evaluate(view: &ClusterView, nodes: &[v1::NodeInfo], reports: &PeerReports, n
         };
         let names: Vec<String> = stuck.into_iter().map(group_name).collect();
         let text = format!("none for {}", names.join(", "));
-        all.push(fail("quorum", text, help));
+        all.push(fail("quorum", text, help).under(runbook::QUORUM));
     }
-    all.extend(replicas::check(view, nodes, &unreachable));
+    all.extend(under(runbook::REPLICA, replicas::check(view, nodes, &unreachable)));
     all.push(policy_or_restore(&view.head));
     let off: Vec<String> = view
         .clock_skews
@@ -215,11 +241,11 @@ fn evaluate(view: &ClusterView, nodes: &[v1::NodeInfo], reports: &PeerReports, n
         all.push(ok("clocks", "agree with this machine's clock"));
     } else {
         let text = format!("differ from this machine's clock: {}", off.join(", "));
-        all.push(warn("clocks", text, "run NTP on every machine"));
+        all.push(warn("clocks", text, "run NTP on every machine").under(runbook::CLOCK));
     }
     for address in &view.full {
         let help = "enlarge it: this node takes no new mail";
-        all.push(fail("volume", format!("the volume of {address} is full"), help));
+        all.push(fail("volume", format!("the volume of {address} is full"), help).about(address).under(runbook::DISK));
     }
     all.extend(view.lost_keys.iter().map(|text| lost_volume_key(text)));
     all
@@ -280,6 +306,7 @@ pub(crate) mod tests {
             full: Vec::new(),
             lost_keys: Vec::new(),
             identity_expiries: Vec::new(),
+            addresses: Vec::new(),
             other_clusters: Vec::new(),
         }
     }

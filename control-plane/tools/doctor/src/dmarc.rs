@@ -1,9 +1,9 @@
 //! What DMARC reports say of our own addresses, and the DNS look-ups that give their sources a meaning.
 use super::{
-    Finding,
+    Finding, advise,
     dns::resolver,
     look_ups::{DEADLINE, run_until},
-    ok, warn,
+    ok,
 };
 use futures_util::FutureExt;
 use sealane_admin_client::{
@@ -100,9 +100,9 @@ pub async fn check(
                 let (own, unknown) = own_addresses(name_server, &received.own_sources).await;
                 all.extend(evaluate(&Summary::of(&received.days, &own)));
                 let help = "a running relay's hostname must have the address from which it sends";
-                all.extend(unknown.into_iter().map(|text| warn(SUBJECT, text, help)));
+                all.extend(unknown.into_iter().map(|text| advise(SUBJECT, text, help)));
             }
-            Err(e) => all.push(warn(SUBJECT, format!("not checked: {e}"), "try again")),
+            Err(e) => all.push(advise(SUBJECT, format!("not checked: {e}"), "try again")),
         }
     }
     all
@@ -113,7 +113,7 @@ fn unsigned(relays: &[v1::RelayReport], policy: &v1::PolicySet) -> Option<Findin
     let mut hostnames = relays.iter().map(|relay| &relay.hostname);
     let hostname = hostnames.find(|name| policy.dmarc_report_submitter(name).is_none())?;
     let text = format!("{hostname} sends none, because no active DKIM key would sign them");
-    Some(warn(SUBJECT, text, "run `sealane dkim rotate` for a domain that has sendDmarcReports"))
+    Some(advise(SUBJECT, text, "run `sealane dkim rotate` for a domain that has sendDmarcReports"))
 }
 
 fn evaluate(summary: &Summary) -> Vec<Finding> {
@@ -139,7 +139,7 @@ fn evaluate(summary: &Summary) -> Vec<Finding> {
             source.dkim,
             source.reporters_text(),
         );
-        warn(SUBJECT, text, "publish what `sealane dns records` prints; `sealane dmarc report` has the details")
+        advise(SUBJECT, text, "publish what `sealane dns records` prints; `sealane dmarc report` has the details")
     };
     let failing = summary.sources.iter().filter(|s| s.is_own && !s.passes);
     failing.take(MAX_WARNINGS).map(warning).collect()

@@ -1,9 +1,9 @@
 //! Checks the installation's DNS records (A, AAAA, PTR, MX and SPF). `records` checks the others,
 //! and `senders` evaluates them.
 use super::{
-    Finding, fail,
+    Concern, Finding, Severity, advise, fail,
     look_ups::{DEADLINE, no_answer, run_until},
-    ok, records, warn,
+    ok, records,
 };
 use futures_util::FutureExt;
 use hickory_resolver::proto::rr::{Name, RData, RecordType};
@@ -188,7 +188,7 @@ fn evaluate_host(host: &Host) -> Vec<Finding> {
         let text = format!("the PTR record of {address} should name it; there is {found}");
         let help =
             "ask the provider of the address to set it: large receivers refuse mail without a matching PTR record";
-        warn(subject, text, help)
+        advise(subject, text, help)
     };
     host.addresses.iter().map(evaluate).collect()
 }
@@ -199,7 +199,7 @@ fn evaluate_domain(domain: &Domain, hostname: Option<&str>) -> Vec<Finding> {
     if let Some(host) = hostname {
         let host = host.trim_end_matches('.').to_ascii_lowercase();
         let leads_here = domain.exchanges.contains(&host);
-        all.push(match (leads_here, domain.has_route) {
+        let finding = match (leads_here, domain.has_route) {
             (true, true) => ok(subject, format!("its MX record leads to {host}")),
             (true, false) => fail(
                 subject,
@@ -214,12 +214,14 @@ fn evaluate_domain(domain: &Domain, hostname: Option<&str>) -> Vec<Finding> {
                 };
                 let text = format!("no MX record leads to {host}: {found}");
                 let help = format!("to get its mail publish: {subject}. MX 10 {host}.");
-                warn(subject, text, help)
+                advise(subject, text, help)
             }
-        });
+        };
+        let concern = if finding.severity == Severity::Fail { Concern::Fault } else { Concern::FaultIfLost };
+        all.push(finding.about("MX").with_concern(concern));
     }
     match domain.spf.as_slice() {
-        [] => all.push(warn(
+        [] => all.push(advise(
             subject,
             "has no SPF record",
             format!("many receivers ask for one. This prints it: sealane dns records {subject}"),

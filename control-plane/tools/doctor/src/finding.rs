@@ -1,4 +1,5 @@
 //! The result of a check.
+use crate::runbook;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
@@ -25,6 +26,21 @@ impl Severity {
     }
 }
 
+/// Who is told of a finding that is not `ok`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Concern {
+    /// It stops mail, takes protection from it, or will do so. Notices tell of it, and the URL is not called.
+    Fault,
+    /// A fault that shows that a message was decrypted. Only addresses in served domains are told.
+    Confidential,
+    /// A fault of the notices themselves, which must not cause another. It only stops the calls of the URL.
+    Quiet,
+    /// Advice on a site where the check has never passed, and a fault on one where it has.
+    FaultIfLost,
+    /// Advice, or a consequence of another finding. Only `doctor` shows it.
+    Advice,
+}
+
 /// The result of one check.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
@@ -35,10 +51,56 @@ pub struct Finding {
     pub text: String,
     /// The suggested fix. Empty if none is needed.
     pub help: String,
+    /// What tells it from others with the same subject, for as long as it lasts. It may be empty.
+    pub instance: String,
+    pub concern: Concern,
+    /// Its section of docs/trouble.md.
+    pub runbook: &'static str,
+    /// Whether it is about the machine that runs the check.
+    pub is_local: bool,
+}
+
+impl Finding {
+    pub fn about(self, instance: impl Into<String>) -> Self {
+        Self { instance: instance.into(), ..self }
+    }
+
+    pub fn with_concern(self, concern: Concern) -> Self {
+        Self { concern, ..self }
+    }
+
+    /// Sets the section of the manual, unless the finding has one.
+    pub fn under(self, runbook: &'static str) -> Self {
+        if self.runbook == runbook::ANY { Self { runbook, ..self } } else { self }
+    }
+}
+
+/// Applies [`Finding::under`] to each of the `findings`.
+pub fn under(runbook: &'static str, findings: impl IntoIterator<Item = Finding>) -> impl Iterator<Item = Finding> {
+    findings.into_iter().map(move |finding| finding.under(runbook))
+}
+
+/// Like [`under`], for findings about the machine that runs the check.
+pub fn local(runbook: &'static str, findings: impl IntoIterator<Item = Finding>) -> impl Iterator<Item = Finding> {
+    under(runbook, findings).map(|finding| Finding { is_local: true, ..finding })
 }
 
 pub fn ok(subject: &str, text: impl Into<String>) -> Finding {
-    Finding { severity: Severity::Ok, subject: subject.to_owned(), text: text.into(), help: String::new() }
+    Finding {
+        severity: Severity::Ok,
+        subject: subject.to_owned(),
+        text: text.into(),
+        help: String::new(),
+        instance: String::new(),
+        concern: Concern::Fault,
+        runbook: runbook::ANY,
+        is_local: false,
+    }
+}
+
+/// Returns a warning of which nobody gets a notice.
+pub fn advise(subject: &str, text: impl Into<String>, help: impl Into<String>) -> Finding {
+    warn(subject, text, help).with_concern(Concern::Advice)
 }
 
 pub fn warn(subject: &str, text: impl Into<String>, help: impl Into<String>) -> Finding {
@@ -47,4 +109,9 @@ pub fn warn(subject: &str, text: impl Into<String>, help: impl Into<String>) -> 
 
 pub fn fail(subject: &str, text: impl Into<String>, help: impl Into<String>) -> Finding {
     Finding { severity: Severity::Fail, help: help.into(), ..ok(subject, text) }
+}
+
+/// Returns "1 message is" or such as "2 messages are".
+pub fn messages_are(count: u64) -> String {
+    if count == 1 { "1 message is".to_owned() } else { format!("{count} messages are") }
 }

@@ -1,11 +1,10 @@
 //! Checks for mail that the cluster itself has put on hold, and for other held mail that is about to expire.
-use super::{Finding, relay_health::printable, warn};
+use super::{Concern, Finding, advise, relay_health::printable, warn};
 use sealane_admin_client::text::date;
 use sealane_cluster_admin::{Cluster, NODE_TIMEOUT};
 use sealane_runtime::world::now_ms;
-use sealane_types::DAY_MS;
 use sealane_wire::{
-    RELAY_DEATH_HOLD,
+    RELAY_DEATH_HOLD, is_hold_ending,
     v1::{self, queued_recipient::Reason},
 };
 
@@ -13,8 +12,6 @@ use sealane_wire::{
 const MAX_LISTED_MESSAGES: usize = 20;
 /// The number of the oldest held messages whose expiry is examined.
 const MAX_EXAMINED_MESSAGES: usize = 1000;
-/// How long before its expiry held mail is a finding, in milliseconds. That covers a weekend.
-const EXPIRY_MARGIN_MS: u64 = 3 * DAY_MS;
 const SUBJECT: &str = "held mail";
 const LIST: &str = "sealane queue list --reason held";
 
@@ -72,7 +69,11 @@ impl HoldCause {
             Self::RelayDeaths | Self::Copy => "send it again",
         };
         let help = format!("{advice}. To {effect}: sealane queue release {id}");
-        Some(warn(SUBJECT, text, help))
+        Some(warn(SUBJECT, text, help).about(id).with_concern(self.concern()))
+    }
+
+    fn concern(self) -> Concern {
+        if self == Self::Quarantine { Concern::Confidential } else { Concern::Fault }
     }
 }
 
@@ -89,7 +90,7 @@ pub(super) async fn check(cluster: &Cluster) -> (Vec<Finding>, Option<v1::Gaps>)
             let all = deaths.into_iter().chain(copies).chain(quarantined);
             (all.collect(), gaps)
         }
-        Err(why) => (vec![warn(SUBJECT, format!("not checked: {why}"), LIST)], None),
+        Err(why) => (vec![advise(SUBJECT, format!("not checked: {why}"), LIST)], None),
     }
 }
 
@@ -128,9 +129,7 @@ fn expiring(messages: &[v1::QueuedMessage], now_ms: u64) -> Option<Finding> {
     };
     let due = messages.iter().filter_map(|message| {
         let first = message.recipients.iter().filter(is_held).min_by_key(|r| r.expires_at_ms)?;
-        // Under a short lifetime, a hold must not be a finding from its first moment.
-        let margin_ms = EXPIRY_MARGIN_MS.min(first.expires_at_ms.checked_sub(message.accepted_at_ms)? / 2);
-        (first.expires_at_ms <= now_ms + margin_ms).then_some((message, first))
+        is_hold_ending(message.accepted_at_ms, first.expires_at_ms, now_ms).then_some((message, first))
     });
     let due: Vec<_> = due.collect();
     let (message, first) = due.iter().min_by_key(|(_, first)| first.expires_at_ms)?;
@@ -141,14 +140,14 @@ fn expiring(messages: &[v1::QueuedMessage], now_ms: u64) -> Option<Finding> {
     };
     let at = date(first.expires_at_ms);
     let text = format!("{count} about to expire\nthe first is {} at {at}: {:?}", message.id, printable(&first.reason));
-    Some(warn(SUBJECT, text, format!("release or delete each of them. To list them: {LIST}")))
+    Some(warn(SUBJECT, text, format!("release or delete each of them. To list them: {LIST}")).about("expiring"))
 }
 
 fn evaluate(cause: HoldCause, messages: &[v1::QueuedMessage]) -> Vec<Finding> {
     let mut held = messages.iter().filter_map(|m| cause.finding(m));
     let mut findings: Vec<Finding> = held.by_ref().take(MAX_LISTED_MESSAGES).collect();
     if held.next().is_some() {
-        findings.push(warn(SUBJECT, "more are held for this reason", LIST));
+        findings.push(advise(SUBJECT, "more are held for this reason", LIST));
     }
     findings
 }
@@ -156,6 +155,7 @@ fn evaluate(cause: HoldCause, messages: &[v1::QueuedMessage]) -> Vec<Finding> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use sealane_types::DAY_MS;
 
     const DEATHS: &str = "held because 2 relay nodes died while delivering it (last: r2)";
 

@@ -1,13 +1,19 @@
-//! Warns of the identities of all nodes and relays before they expire.
+//! Warns of the identities of all nodes, relays and clients before they expire.
 use super::{Finding, fail, relay_health::printable, warn};
 use sealane_admin_client::{status::ClusterView, text::date};
-use sealane_types::DAY_SECONDS;
-use sealane_wire::v1;
-use std::time::Duration;
+use sealane_wire::{RENEWAL_MARGIN_MS, v1};
 
-/// The remaining validity below which a renewal is overdue. A certificate of 90 days is normally renewed 30
-/// days before it expires.
-pub const RENEWAL_MARGIN: Duration = Duration::from_secs(21 * DAY_SECONDS);
+/// Returns the findings about the identities of people and programs that have called lately.
+pub(super) fn check_clients(observations: &v1::Observations, now_ms: u64) -> Vec<Finding> {
+    let finding = |(name, validity): (&str, v1::Validity)| {
+        let tense = if validity.not_after_ms < now_ms { "expired" } else { "expires" };
+        let text = format!("it is in use, and its certificate {tense} at {}", date(validity.not_after_ms));
+        let help =
+            "issue a new one with sealane pki issue --force, and use it once. If nobody needs it: sealane pki revoke";
+        warn(&format!("identity of {}", printable(name)), text, help)
+    };
+    observations.identities().filter(|(_, validity)| validity.is_overdue(now_ms)).map(finding).collect()
+}
 
 pub(super) fn check(
     view: &ClusterView,
@@ -35,7 +41,7 @@ fn finding(name: &str, expires_ms: u64, now_ms: u64) -> Option<Finding> {
         return Some(fail(&subject, text, help));
     };
     let text = format!("its certificate or CA expires at {at}");
-    (Duration::from_millis(left_ms) < RENEWAL_MARGIN).then(|| warn(&subject, text, help))
+    (left_ms < RENEWAL_MARGIN_MS).then(|| warn(&subject, text, help))
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 //! - [`check_dns`] checks the records of the relays' hosts and of all domains.
 //! - [`check_senders`] evaluates those records as a receiver of our mail would.
 //! - [`compare_records`] sets each record that one domain needs beside what is published.
+//! - [`notices`] decides who is told of which finding.
 //!
 //! A check does not fail: what it cannot find out is a [`Finding`] too. None needs a quorum, and
 //! every wait has a timeout. The crate prints nothing, and does not examine the machine on which it
@@ -12,6 +13,8 @@
 #![forbid(unsafe_code)]
 
 mod acme;
+mod backups;
+mod bounce_surge;
 mod capacity;
 mod certified;
 mod clock_jumps;
@@ -25,12 +28,15 @@ mod identities;
 mod links;
 mod look_ups;
 mod lost_bounces;
+mod moved;
 mod next_hops;
+pub mod notices;
 mod records;
 mod relay_health;
 mod replicas;
 mod revoked;
 mod routes;
+pub mod runbook;
 mod senders;
 mod stale_policy;
 mod suppression;
@@ -43,8 +49,8 @@ pub use cluster::{ClusterReport, check as check_cluster, lost_volume_key, no_clu
 pub use comparison::{Comparison, Verdict, compare_records};
 pub use dmarc::{check as check_dmarc, name_sources, own_addresses};
 pub use dns::check as check_dns;
-pub use finding::{Finding, Severity, fail, ok, warn};
-pub use identities::RENEWAL_MARGIN;
+pub use finding::{Concern, Finding, Severity, advise, fail, local, messages_are, ok, under, warn};
+pub use moved::moved_node;
 pub use next_hops::socket_paths;
 pub use relay_health::{check as check_relay_health, hook_failure};
 pub use senders::check as check_senders;

@@ -17,7 +17,10 @@ pub(super) fn check(nodes: &[v1::NodeInfo], peers: &PeerReports, relays: &[v1::R
     let finding = if without_slots.len() < relays.len().max(connected) { warn } else { fail };
     for relay in without_slots {
         let text = format!("{} delivers no mail, because it gets no connection slots", printable(&relay.relay));
-        all.push(finding("relay node", text, "it needs a link to a node that reaches the leader of meta"));
+        all.push(
+            finding("relay node", text, "it needs a link to a node that reaches the leader of meta")
+                .about(&relay.relay),
+        );
     }
     for relay in relays.iter().filter(|relay| relay.processes > 1) {
         let text = format!(
@@ -26,7 +29,7 @@ pub(super) fn check(nodes: &[v1::NodeInfo], peers: &PeerReports, relays: &[v1::R
             printable(&relay.relay)
         );
         let help = "stop the copy, or give each relay its own `name`. Was a machine cloned?";
-        all.push(warn("relay node", text, help));
+        all.push(warn("relay node", text, help).about(&relay.relay));
     }
     all
 }
@@ -46,6 +49,7 @@ fn missing_links(nodes: &[v1::NodeInfo], peers: &PeerReports, relays: &[v1::Rela
     let finding = |(from, to): (String, &v1::NodeInfo)| {
         let text = format!("{from} cannot reach {} at {}, although others do", to.name, to.address);
         warn("link", text, "check the firewalls, routes and name resolution between these two machines")
+            .about(format!("{from} to {}", to.name))
     };
     links.into_iter().take(MAX_LISTED_LINKS).map(finding).collect()
 }

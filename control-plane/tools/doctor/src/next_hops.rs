@@ -1,82 +1,112 @@
-//! Lists the routes that are more than one SMTP host with a password. No server is contacted.
-use super::{Finding, ok};
-use sealane_policy::{Destination, NextHop};
-use sealane_wire::v1::{self, document::Kind};
+//! Presents what the relays' latest attempts and probes have shown of each route.
+use super::{Concern, Finding, ok, relay_health::printable, runbook, warn};
+use sealane_admin_client::text::date;
+use sealane_wire::v1::{self, document::Kind, route_observation::Outcome};
 use std::collections::BTreeSet;
 
-/// Maximum number of routes that are listed individually.
+/// Maximum number of working routes that are listed individually.
 const MAX_LISTED_ROUTES: usize = 20;
 const SUBJECT: &str = "route";
 
-/// Returns the findings about the policy's routes.
-pub(super) fn check(policy: &v1::PolicySet) -> Vec<Finding> {
-    let routes: Vec<_> = policy.documents.iter().flat_map(routes_of).collect();
-    let mut notable = routes.iter().filter(|(_, route)| is_notable(route));
-    let listed = notable.by_ref().take(MAX_LISTED_ROUTES);
-    let mut all: Vec<_> = listed.map(|(place, route)| describe(place, route)).collect();
-    if let more @ 1.. = notable.count() {
-        all.push(ok(SUBJECT, format!("and {more} more: sealane policy get")));
+/// Returns the findings about the routes that have been tried.
+pub(super) fn check(observations: &v1::Observations, now_ms: u64) -> Vec<Finding> {
+    let findings = observations.routes().filter_map(|(name, route)| finding(name, route, now_ms));
+    let (mut all, faults): (Vec<_>, Vec<_>) = findings.partition(|finding| finding.help.is_empty());
+    if let more @ 1.. = all.len().saturating_sub(MAX_LISTED_ROUTES) {
+        all.truncate(MAX_LISTED_ROUTES);
+        all.push(ok(SUBJECT, format!("and {more} more")));
     }
+    all.extend(faults);
     all
+}
+
+fn finding(name: &str, route: &v1::RouteObservation, now_ms: u64) -> Option<Finding> {
+    let document = printable(&route.document);
+    let place = printable(name.rsplit_once(' ').map_or(name, |(place, _)| place));
+    let tried = format!("{} at {}", printable(&route.relay), date(route.tried_ms));
+    // The quotes show where the server's words end, so that they cannot pose as our advice.
+    let failure = format!("tried by {tried}: {:?}", printable(&route.failure));
+    if name == v1::Observation::MX_HOSTS {
+        let text = format!("the MX hosts of several other domains in a row have failed\n{failure}");
+        let help = "check the name servers, and whether port 25 is blocked. If it is, use a smart host";
+        return route.has_failed().then(|| warn(SUBJECT, text, help).about(name).under(runbook::ROUTE));
+    }
+    let instance = format!("{document}/{place}");
+    let (what, help) = match route.outcome() {
+        Outcome::Unspecified => return None,
+        Outcome::Ready => {
+            let Some(validity) = route.certificate.filter(|validity| validity.is_overdue(now_ms)) else {
+                return Some(ok(SUBJECT, format!("{document}: {place} was ready for mail from {tried}")));
+            };
+            let text =
+                format!("{document}: the certificate of {place} is valid only until {}", date(validity.not_after_ms));
+            let (concern, help) = if route.needs_valid_certificate {
+                (Concern::Fault, "have it renewed: after that, mail on this route is deferred")
+            } else {
+                (Concern::Advice, "have it renewed, although the TLS level of this route does not check it")
+            };
+            let finding = warn(SUBJECT, text, help).about(format!("{instance}/certificate"));
+            return Some(finding.with_concern(concern).under(runbook::ROUTE_CERTIFICATE));
+        }
+        Outcome::NoAddress => ("has no address", format!("correct its DNS record, or the route in {document}")),
+        Outcome::Unreachable => ("is unreachable", format!("start that server, or correct the route in {document}")),
+        Outcome::Tls => {
+            ("does not meet the TLS level", "repair its TLS setup, or correct `tls` of the Destination".into())
+        }
+        Outcome::Login => ("refuses our login", format!("correct route.login in {document} with sealane policy apply")),
+        Outcome::Refused => ("refuses the session", "read the log of that server".into()),
+    };
+    Some(warn(SUBJECT, format!("{document}: {place} {what}\n{failure}"), help).about(instance).under(runbook::ROUTE))
 }
 
 /// Returns the paths of the Unix sockets that the policy's routes name.
 pub fn socket_paths(policy: &v1::PolicySet) -> BTreeSet<String> {
-    let routes = policy.documents.iter().flat_map(routes_of);
-    let entries = routes.flat_map(|(_, route)| route.entries());
-    let paths = entries.map(|entry| entry.socket.clone());
-    paths.filter(|path| !path.is_empty()).collect()
+    let entries = policy.documents.iter().flat_map(routes_of).flat_map(v1::Route::entries);
+    entries.map(|entry| entry.socket.clone()).filter(|path| !path.is_empty()).collect()
 }
 
-/// Returns the routes of a document, each with the name of its document or rule.
-fn routes_of(document: &v1::Document) -> Vec<(String, &v1::Route)> {
-    let key = sealane_policy::document_key(document);
+fn routes_of(document: &v1::Document) -> Vec<&v1::Route> {
     match &document.kind {
         Some(
             Kind::Domain(v1::DomainDocument { route, .. }) | Kind::Destination(v1::DestinationDocument { route, .. }),
-        ) => route.iter().map(|route| (key.clone(), route)).collect(),
-        Some(Kind::Flow(flow)) => {
-            let routed = flow.rules.iter().filter_map(|rule| rule.when.as_ref().zip(rule.route.as_ref()));
-            let named = routed.map(|(when, route)| (format!("{key}: {}", when.name), route));
-            named.collect()
-        }
+        ) => route.iter().collect(),
+        Some(Kind::Flow(flow)) => flow.rules.iter().filter_map(|rule| rule.route.as_ref()).collect(),
         _ => Vec::new(),
     }
-}
-
-fn is_notable(route: &v1::Route) -> bool {
-    let has_oauth = route.logins().any(|login| login.oauth.is_some());
-    has_oauth || route.to_tenant || route.mx || route.lmtp || !route.socket.is_empty() || !route.fallbacks.is_empty()
-}
-
-fn describe(place: &str, route: &v1::Route) -> Finding {
-    let way = Destination::new(Some(route), None, Default::default(), Default::default());
-    let entries = way.entries().map(|e| NextHop::of(e).describe("the domain"));
-    let entries = entries.collect::<Vec<_>>().join("\nthen ");
-    ok(SUBJECT, format!("{place}: {entries}"))
 }
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
+    use crate::Severity;
+    use sealane_types::DAY_MS;
 
-    fn policy(yaml: &str) -> v1::PolicySet {
-        let (documents, _) = sealane_policy::parse_with_passwords(yaml, "t").unwrap();
-        v1::PolicySet { revision: 1, documents }
+    #[test]
+    fn a_route_is_ok_only_once_it_has_been_tried_and_until_its_certificate_is_overdue() {
+        let found = |outcome: Outcome, needs_valid_certificate, day: u64| {
+            let certificate = Some(v1::Validity { not_before_ms: 0, not_after_ms: 100 * DAY_MS });
+            let route = v1::RouteObservation {
+                outcome: outcome.into(),
+                certificate,
+                needs_valid_certificate,
+                ..Default::default()
+            };
+            finding("box.example:25 0a0b0c0d", &route, day * DAY_MS).map(|f| (f.severity, f.concern))
+        };
+        assert_eq!(found(Outcome::Unspecified, true, 1), None);
+        assert_eq!(found(Outcome::Ready, true, 1), Some((Severity::Ok, Concern::Fault)));
+        assert_eq!(found(Outcome::Ready, true, 90), Some((Severity::Warn, Concern::Fault)));
+        assert_eq!(found(Outcome::Ready, false, 90), Some((Severity::Warn, Concern::Advice)));
+        assert_eq!(found(Outcome::Login, false, 1), Some((Severity::Warn, Concern::Fault)));
     }
 
     #[test]
-    fn lists_mx_and_lmtp_are_shown_and_a_plain_host_is_not() {
-        let yaml = "kind: Domain\nname: a.example\nroute: { socket: /no/such/lmtp }\n---\n\
-                    kind: Destination\nname: '*'\nroute: smtp.example\n---\n\
-                    kind: Flow\nname: f\nrules: [{ name: r, route: [mx, smtp.example] }]\n";
-        let expected =
-            ["Domain/a.example: unix:/no/such/lmtp, LMTP", "Flow/f: r: MX records of the domain\nthen smtp.example:25"];
-        let findings = check(&policy(yaml));
-        let texts: Vec<&str> = findings.iter().map(|f| f.text.as_str()).collect();
-        assert_eq!(texts, expected);
-        let paths = Vec::from_iter(socket_paths(&policy(yaml)));
-        assert_eq!(paths, ["/no/such/lmtp"]);
+    fn the_sockets_of_documents_and_of_rules_are_found() {
+        let yaml = "kind: Domain\nname: a.example\nroute: { socket: /run/a }\n---\n\
+                    kind: Flow\nname: f\nrules: [{ name: r, route: [smtp.example, { socket: /run/b }] }]\n";
+        let policy =
+            v1::PolicySet { revision: 1, documents: sealane_policy::parse_with_passwords(yaml, "t").unwrap().0 };
+        assert_eq!(Vec::from_iter(socket_paths(&policy)), ["/run/a", "/run/b"]);
     }
 }

@@ -1,7 +1,7 @@
-//! Presents what the relays report: whether they validate DNSSEC, and which directories and hooks fail.
+//! Presents what the relays report: whether they validate DNSSEC, and which directories, hooks and callouts fail.
 //!
 //! The findings are warnings. Older relays and nodes have no reports, and cause no findings.
-use super::{Finding, ok, warn};
+use super::{Concern, Finding, advise, ok, runbook, under, warn};
 use sealane_cluster_admin::{Cluster, NODE_TIMEOUT};
 use sealane_types::sanitize;
 use sealane_wire::v1::{self, relay_health_client::RelayHealthClient, relay_report::Dnssec};
@@ -26,11 +26,10 @@ pub(super) async fn fetch(cluster: &Cluster) -> Vec<v1::RelayReport> {
     by_relay.into_values().collect()
 }
 
-/// Returns the findings about DNSSEC, directories and hooks. Relays that report the same share one.
+/// Returns the findings about DNSSEC, directories, hooks and callouts. Relays that report the same share one.
 pub fn check(reports: &[v1::RelayReport]) -> Vec<Finding> {
     let mut all = dnssec(reports);
-    all.extend(directories(reports));
-    all.extend(hooks(reports));
+    all.extend(under(runbook::SERVICE, [directories(reports), hooks(reports), callouts(reports)].concat()));
     all
 }
 
@@ -58,19 +57,20 @@ fn dnssec(reports: &[v1::RelayReport]) -> Vec<Finding> {
         let off = format!("validation is off at {names}, so DANE is not checked");
         Some(match state {
             Dnssec::Unspecified => return None,
-            Dnssec::Validated => ok(SUBJECT, format!("validation is on at {names}")),
+            Dnssec::Validated => ok(SUBJECT, format!("validation is on at {names}")).with_concern(Concern::FaultIfLost),
             Dnssec::Delegated => ok(
                 SUBJECT,
                 format!("validation is left to the name servers of {names}; whether they validate is not checked"),
             ),
             Dnssec::Ignored => {
-                warn(SUBJECT, format!("{off}: resolver.dnssec is ignore"), "set resolver.dnssec to auto or require")
+                advise(SUBJECT, format!("{off}: resolver.dnssec is ignore"), "set resolver.dnssec to auto or require")
             }
             Dnssec::Unavailable => warn(
                 SUBJECT,
                 format!("{off}: {}", printable(&relays.first()?.dnssec_cause)),
                 "use name servers for which `dig +dnssec . DNSKEY` shows RRSIG records",
-            ),
+            )
+            .with_concern(Concern::FaultIfLost),
         })
     };
     by_state.into_iter().filter_map(finding).collect()
@@ -80,6 +80,22 @@ fn dnssec(reports: &[v1::RelayReport]) -> Vec<Finding> {
 pub fn hook_failure(hook: &str, failure: &str, fails_open: bool) -> Finding {
     let effect = if fails_open { "its mail passes unchecked" } else { "its mail is deferred" };
     warn("hook", format!("{hook}: {failure}, so {effect}"), "start or repair it, or correct `checks.hooks`")
+        .about(hook)
+        .under(runbook::SERVICE)
+}
+
+fn callouts(reports: &[v1::RelayReport]) -> Vec<Finding> {
+    let failures = reports.iter().flat_map(|report| &report.callout_failures);
+    let by_document: BTreeMap<_, _> = failures.map(|failure| (&failure.document, &failure.cause)).collect();
+    let finding = |(document, cause): (&String, &String)| {
+        let document = printable(document);
+        let text = format!(
+            "{document}: incoming mail is deferred, because its recipients cannot be checked\n{:?}",
+            printable(cause)
+        );
+        warn("callout", text, "repair the mailbox server, or list the recipients in that document").about(document)
+    };
+    by_document.into_iter().take(MAX_LISTED_FAILURES).map(finding).collect()
 }
 
 fn hooks(reports: &[v1::RelayReport]) -> Vec<Finding> {
@@ -117,7 +133,7 @@ fn directories(reports: &[v1::RelayReport]) -> Vec<Finding> {
         // The quotes show where the server's words end, so that they cannot pose as our advice.
         let text = format!("Directory/{directory}: {what} failed at {}: {cause:?}", named(relays));
         let help = "repair the server, or correct the document: mail and logins that get no answer are deferred";
-        all.push(warn(SUBJECT, text, help));
+        all.push(warn(SUBJECT, text, help).about(directory));
     }
     if by_failure.len() > MAX_LISTED_FAILURES {
         all.push(warn(SUBJECT, "there are more failures", "read the logs of the relay nodes"));

@@ -1,5 +1,5 @@
 //! Checks that every group has all its replicas, and that they are in sync.
-use super::{Finding, Severity, fail, ok, warn};
+use super::{Concern, Finding, Severity, advise, fail, ok, warn};
 use sealane_admin_client::{
     replicas::{OutOfSync, describe_redundancy, node_name},
     status::{ClusterView, group_name, placed},
@@ -16,7 +16,7 @@ pub(super) fn check(view: &ClusterView, nodes: &[v1::NodeInfo], unreachable: &[u
         let is_gone = |node: &v1::NodeInfo| node.node_id == id && NodeState::of(node).is_gone();
         if !unreachable.contains(&id) && !nodes.iter().any(is_gone) {
             let text = replicas.describe(&node_name(nodes, id));
-            all.push(warn("node", text, replicas.advice()));
+            all.push(warn("node", text, replicas.advice()).about(node_name(nodes, id)));
         }
     }
     let degraded = missing_replicas(&view.groups, unreachable);
@@ -48,7 +48,7 @@ fn shortage_or_move(view: &ClusterView) -> Option<Finding> {
     }
     let moving: Vec<String> = view.groups.iter().filter(|group| !placed(group)).map(group_name).collect();
     let text = format!("replicas of {} are moving", moving.join(", "));
-    (!moving.is_empty()).then(|| warn(SUBJECT, text, "wait: sealane cluster status"))
+    (!moving.is_empty()).then(|| advise(SUBJECT, text, "wait: sealane cluster status"))
 }
 
 /// Returns the finding for a cluster in which no replica is known to be missing.
@@ -60,7 +60,7 @@ fn complete(view: &ClusterView) -> Finding {
     }
     if view.groups.iter().any(|group| !group.quorum) {
         let text = "without a quorum, it is unknown which replicas are in sync";
-        return warn(SUBJECT, text, "restore the quorum first");
+        return advise(SUBJECT, text, "restore the quorum first");
     }
     let redundancy = describe_redundancy(Redundancy::of(&view.groups));
     let replicas = view.head.replicas;
@@ -90,11 +90,13 @@ fn missing_replicas(groups: &[v1::GroupStatus], unreachable: &[u64]) -> Option<F
         working(weakest),
         weakest.voters.len()
     );
-    let mut finding = warn(SUBJECT, text, help);
+    // Each such node has a finding of its own.
+    let mut finding = advise(SUBJECT, text, help);
     // Such a group passes the check of the quorum, which needs only heartbeats.
     let is_stalled = |g: &v1::GroupStatus| g.quorum && g.redundancy() == Redundancy::NoMajority;
     if groups.iter().any(is_stalled) {
         finding.severity = Severity::Fail;
+        finding.concern = Concern::Fault;
         finding.text.push_str(", and can commit nothing");
     }
     Some(finding)

@@ -24,7 +24,7 @@ fn evaluate(unreachable: &[&v1::NodeInfo], revocations: &[v1::Revocation]) -> Ve
         revocations.iter().any(is_locked_out).then(|| {
             let text = format!("{} is revoked, so the other nodes refuse it", node.name);
             let help = "give it a new certificate and run sealane pki reinstate, or replace the node";
-            warn("revocation", text, help)
+            warn("revocation", text, help).about(&node.name)
         })
     };
     unreachable.iter().filter_map(finding).collect()

@@ -1,7 +1,8 @@
-//! Checks for mail that is queued because a smart host or a mailbox server fails.
+//! Checks for mail that is queued because a smart host or a mailbox server fails, or that stays deferred for any
+//! cause that is the site's concern.
 //!
 //! The findings are warnings, because the mail is safe in the queue and is retried.
-use super::{Finding, warn};
+use super::{Finding, advise, messages_are, runbook, warn};
 use sealane_admin_client::text::date;
 use sealane_cluster_admin::{Cluster, merge_failing_routes};
 use sealane_types::sanitize;
@@ -23,9 +24,16 @@ pub(super) async fn check(cluster: &Cluster, groups: &[v1::GroupStatus]) -> Vec<
 }
 
 fn evaluate(replies: Vec<v1::ListFailingRoutesReply>, groups: &[v1::GroupStatus]) -> Vec<Finding> {
+    let of_overdue = |reply: &v1::ListFailingRoutesReply| v1::ListFailingRoutesReply {
+        routes: reply.overdue.clone(),
+        ..reply.clone()
+    };
+    let (mut overdue, _) = merge_failing_routes(replies.iter().map(of_overdue).collect());
     let (routes, examined) = merge_failing_routes(replies);
-    let mut findings: Vec<Finding> = routes.iter().take(MAX_LISTED_ROUTES).map(finding).collect();
-    if routes.len() > MAX_LISTED_ROUTES {
+    overdue.retain(|overdue| routes.iter().all(|route| route.document != overdue.document));
+    let mut findings: Vec<Finding> = routes.iter().map(finding).chain(overdue.iter().map(overdue_finding)).collect();
+    if findings.len() > MAX_LISTED_ROUTES {
+        findings.truncate(MAX_LISTED_ROUTES);
         findings.push(warn(SUBJECT, "more routes are failing", SUMMARY));
     }
     // A shard without a quorum has a finding of its own.
@@ -39,7 +47,7 @@ fn evaluate(replies: Vec<v1::ListFailingRoutesReply>, groups: &[v1::GroupStatus]
             "not checked: the mail of shard {}, whose leader is newly elected or runs an older version",
             missing.join(", ")
         );
-        findings.push(warn(SUBJECT, text, SUMMARY));
+        findings.push(advise(SUBJECT, text, SUMMARY));
     }
     findings
 }
@@ -49,12 +57,28 @@ fn printable(text: &str) -> String {
     sanitize(text.as_bytes(), MAX_FOREIGN_BYTES)
 }
 
-fn finding(route: &v1::FailingRoute) -> Finding {
+fn destinations(route: &v1::FailingRoute) -> String {
     let named = route.destinations.iter().take(MAX_NAMED_DESTINATIONS);
     let mut destinations = named.map(|d| printable(d)).collect::<Vec<_>>().join(", ");
     if route.destinations.len() > MAX_NAMED_DESTINATIONS {
         destinations.push_str(" and other domains");
     }
+    destinations
+}
+
+fn overdue_finding(route: &v1::FailingRoute) -> Finding {
+    let count = messages_are(route.waiting);
+    let id = printable(&route.oldest_id);
+    let cause = printable(&route.deferral);
+    let text = format!("{count} deferred for {}, with the cause {cause}\nthe oldest is {id}", destinations(route));
+    let selection = selection(&route.destinations);
+    let help = format!("read the reply: sealane message show {id}\nafter the repair: sealane queue retry {selection}");
+    let instance = if route.document.is_empty() { cause } else { printable(&route.document) };
+    warn(SUBJECT, text, help).about(instance).under(runbook::DEFERRED)
+}
+
+fn finding(route: &v1::FailingRoute) -> Finding {
+    let destinations = destinations(route);
     let document = printable(&route.document);
     let host = if route.served { "the mailbox server" } else { "the next hop" };
     let (cause, step) = match route.cause() {
@@ -73,10 +97,7 @@ fn finding(route: &v1::FailingRoute) -> Finding {
             (format!("{host} defers all mail"), format!("read the log of {host}, which {document} selects"))
         }
     };
-    let count = match route.waiting {
-        1 => "1 message is".to_owned(),
-        n => format!("{n} messages are"),
-    };
+    let count = messages_are(route.waiting);
     let mut text = format!("{count} queued for {destinations}: {cause}");
     if !route.failure.is_empty() {
         // The quotes show where the next hop's words end, so that they cannot pose as our advice.
@@ -86,7 +107,7 @@ fn finding(route: &v1::FailingRoute) -> Finding {
     }
     let selection = selection(&route.destinations);
     let help = format!("{step}; then: sealane queue retry {selection}");
-    warn(SUBJECT, text, help)
+    warn(SUBJECT, text, help).about(document).under(runbook::ROUTE)
 }
 
 /// Returns the arguments that select this mail. Senders choose the domains, so only a plain name
@@ -112,12 +133,13 @@ mod tests {
             waiting: 2,
             failed_at_ms: at_s * 1000,
             failure: format!("failure {at_s}"),
+            ..Default::default()
         }
     }
 
     fn reply(shard: u32, routes: Vec<v1::FailingRoute>) -> v1::ListFailingRoutesReply {
         let shards = vec![shard];
-        v1::ListFailingRoutesReply { routes, shards }
+        v1::ListFailingRoutesReply { routes, shards, overdue: Vec::new() }
     }
 
     #[test]
@@ -129,7 +151,7 @@ mod tests {
         let help = "correct route.login in Destination/* with sealane policy apply; \
                     then: sealane queue retry --all";
         let findings = evaluate(vec![first.clone(), second, first], &[]);
-        assert_eq!(findings, [warn(SUBJECT, text, help)]);
+        assert_eq!(findings, [warn(SUBJECT, text, help).about("Destination/*").under(runbook::ROUTE)]);
     }
 
     #[test]

@@ -48,10 +48,10 @@ pub(super) fn check(revisions: &Revisions, reports: &[v1::RelayReport]) -> Vec<F
         let relay = printable(name);
         if defers(name) {
             let text = format!("{relay} defers all mail, because it cannot fetch the current policy");
-            return Some(deferral("relay node", text, HELP));
+            return Some(deferral("relay node", text, HELP).about(name));
         }
         let text = format!("{relay} is behind: it has revision {revision} of the policy, and not {due}");
-        (1..*due).contains(revision).then(|| warn("relay node", text, HELP))
+        (1..*due).contains(revision).then(|| warn("relay node", text, HELP).about(name))
     };
     relays.iter().filter_map(finding).collect()
 }

@@ -1,7 +1,7 @@
 //! Checks that the trace log gets time stamps, if an authority is configured.
 //!
 //! The findings are warnings, because mail does not wait for time stamps.
-use super::{Finding, ok, warn};
+use super::{Finding, advise, ok, warn};
 use sealane_admin_client::text::date;
 use sealane_cluster_admin::{Cluster, NODE_TIMEOUT};
 use sealane_types::sanitize;
@@ -45,7 +45,7 @@ fn evaluate(nodes: &[v1::TimestampStatus]) -> Vec<Finding> {
     if !unlogged.is_empty() {
         let text = format!("{} shards do not log outcomes yet", unlogged.len());
         let help = "they begin within seconds, once all nodes are upgraded";
-        all.push(warn(SUBJECT, text, help));
+        all.push(advise(SUBJECT, text, help));
     }
     if all.is_empty() {
         all.push(ok(SUBJECT, format!("from {}; {last}", configured.authority)));

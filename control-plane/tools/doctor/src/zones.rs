@@ -1,5 +1,5 @@
 //! Reports whether the cluster survives the loss of a zone.
-use super::{Finding, ok, warn};
+use super::{Finding, advise, ok};
 use sealane_wire::v1::{self, zone_spread::State};
 
 /// Returns the control plane's verdict, or `None` for a cluster that does not use zones.
@@ -9,7 +9,7 @@ pub(super) fn check(nodes: &v1::ListNodesReply) -> Option<Finding> {
         State::NoZones => None,
         State::Spread => Some(ok("zones", &spread.description)),
         State::Moving | State::Incomplete | State::Impossible | State::Unspecified => {
-            Some(warn("zones", &spread.description, &spread.advice))
+            Some(advise("zones", &spread.description, &spread.advice))
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Finds the public addresses of the sources, and checks their forward-confirmed PTR records.
 use super::{SUBJECT, Status, run_until, sources::Source};
-use crate::{Finding, dns::query, ok, warn};
+use crate::{Finding, advise, dns::query, ok};
 use futures_util::FutureExt;
 use hickory_resolver::proto::rr::{RData, RecordType};
 use sealane_dns_records::is_public;
@@ -92,7 +92,7 @@ impl<'a> Addresses<'a> {
         if self.skipped > 0 {
             let text = format!("not checked: {} of the sources", self.skipped);
             let help = format!("at most {MAX_SOURCES} are evaluated, if DNS answers in time");
-            all.push(warn(SUBJECT, text, help));
+            all.push(advise(SUBJECT, text, help));
         }
         all
     }
@@ -111,7 +111,7 @@ impl<'a> Addresses<'a> {
             _ => "sends mail".to_owned(),
         };
         match names {
-            Ok(names) if names.is_empty() => warn(
+            Ok(names) if names.is_empty() => advise(
                 &subject,
                 format!("{role}, and has no PTR record whose name resolves back to it"),
                 "ask the provider of the address to point its PTR record at the EHLO name, \
@@ -121,7 +121,7 @@ impl<'a> Addresses<'a> {
                 let names = names.join(", ");
                 ok(&subject, format!("{role}, and has the forward-confirmed PTR name {names}"))
             }
-            Err(e) => warn(
+            Err(e) => advise(
                 &subject,
                 format!("{role}, and its PTR record was not checked: {e}"),
                 "check the name servers of its reverse zone, and of the name in it",
@@ -133,7 +133,7 @@ impl<'a> Addresses<'a> {
 async fn locate(resolver: &Resolver, source: &Source) -> Located {
     let unknown = |what: &str, help: &str| {
         let text = format!("not checked: the address that receivers see for {what} is not known");
-        warn(SUBJECT, text, help)
+        advise(SUBJECT, text, help)
     };
     match source {
         Source::Address(address, _) => Ok(vec![*address]),

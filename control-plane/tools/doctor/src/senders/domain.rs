@@ -6,9 +6,9 @@ use super::{
     sources::Source,
 };
 use crate::{
-    Finding,
+    Concern, Finding, advise,
     dns::{is_spf, query, texts},
-    ok, warn,
+    ok,
 };
 use hickory_resolver::proto::rr::RecordType;
 use sealane_dns_records::{dkim_algorithm, spf_mechanism};
@@ -56,14 +56,14 @@ impl SendingDomain<'_> {
         let records = match query(preflight.resolver, name, RecordType::TXT).await {
             Ok(found) => texts(&found).iter().filter(|text| is_spf(text)).count(),
             Err(e) => {
-                all.push(warn(name, format!("SPF was not checked: {e}"), CHECK_SERVERS));
+                all.push(advise(name, format!("SPF was not checked: {e}"), CHECK_SERVERS));
                 return Status::Unknown;
             }
         };
         if records != 1 {
             let text = format!("has {records} SPF records, and needs exactly one");
             let help = "publish one TXT record that begins with v=spf1, and allows all servers that send its mail";
-            all.extend((!self.is_served).then(|| warn(name, text, help)));
+            all.extend((!self.is_served).then(|| advise(name, text, help)));
             return Status::Unmet;
         }
         // Each result with its addresses.
@@ -85,7 +85,7 @@ impl SendingDomain<'_> {
         match senders.ceiling {
             Status::Met => {}
             Status::Delegated => all.push(ok(name, format!("{unchecked} the smart host"))),
-            Status::Unknown | Status::Unmet => all.push(warn(
+            Status::Unknown | Status::Unmet => all.push(advise(
                 name,
                 format!("{unchecked} the sources whose address is not known"),
                 "see the findings about outgoing mail",
@@ -117,13 +117,13 @@ impl SendingDomain<'_> {
                 }
                 Err(KeyDefect::LookupFailed) => {
                     let text = format!("DKIM was not checked: the look-up of {record} failed");
-                    all.push(warn(name, text, CHECK_SERVERS));
+                    all.push(advise(name, text, CHECK_SERVERS));
                     Status::Unknown
                 }
                 Err(defect) => {
                     let text = format!("DKIM does not pass with the key {record}: {defect}");
                     let help = format!("publish only the record that this prints: sealane dns records {signer}");
-                    all.push(warn(name, text, help));
+                    all.push(advise(name, text, help).about("DKIM").with_concern(Concern::Fault));
                     Status::Unmet
                 }
             };
@@ -139,7 +139,7 @@ impl SendingDomain<'_> {
             } else {
                 "only Ed25519 keys sign its mail, which not all receivers verify"
             };
-            all.push(warn(name, text, "add an RSA key and activate it: sealane dkim --help"));
+            all.push(advise(name, text, "add an RSA key and activate it: sealane dkim --help"));
         }
         Signatures { any, rsa }
     }
@@ -151,7 +151,7 @@ impl SendingDomain<'_> {
         let by_dkim = signer.map(|document| document.name.as_str());
         let (result, policy) = preflight.dmarc(name, by_spf, by_dkim).await;
         let policy = policy.map_or("none", |policy| policy.as_str());
-        let unmet = |text: &str, help: &str| (Status::Unmet, warn(name, text, help));
+        let unmet = |text: &str, help: &str| (Status::Unmet, advise(name, text, help));
         let publish = format!("publish exactly one record, such as: _dmarc.{name}. TXT \"v=DMARC1; p=none\"");
         // A signature that passes and yet leaves DMARC failing is not aligned.
         let hope = spf.min(if dkim == Status::Met { Status::Unmet } else { dkim });
@@ -161,15 +161,19 @@ impl SendingDomain<'_> {
             DmarcResult::PermError => unmet("its DMARC policy is malformed", &publish),
             DmarcResult::TempError => {
                 let text = "DMARC was not checked: a look-up failed";
-                (Status::Unknown, warn(name, text, CHECK_SERVERS))
+                (Status::Unknown, advise(name, text, CHECK_SERVERS))
             }
             DmarcResult::Fail => {
                 let help = "make SPF pass for every source, or sign with a DKIM key of this domain";
                 let unknown = format!("has the DMARC policy {policy}; whether its mail passes is not known");
                 match hope {
                     Status::Delegated => (hope, ok(name, unknown)),
-                    Status::Unknown => (hope, warn(name, unknown, help)),
-                    Status::Met | Status::Unmet => unmet(&format!("DMARC fails, and its policy is {policy}"), help),
+                    Status::Unknown => (hope, advise(name, unknown, help)),
+                    Status::Met | Status::Unmet => {
+                        let (status, finding) = unmet(&format!("DMARC fails, and its policy is {policy}"), help);
+                        let concern = if policy == "none" { Concern::Advice } else { Concern::Fault };
+                        (status, finding.about("DMARC").with_concern(concern))
+                    }
                 }
             }
         }
@@ -202,5 +206,5 @@ fn spf_finding(domain: &str, result: SpfResult, addresses: &[IpAddr]) -> (Status
         }
     };
     let text = format!("its SPF record gives {} for mail from {from}", result.as_str());
-    (status, warn(domain, text, help))
+    (status, advise(domain, text, help))
 }

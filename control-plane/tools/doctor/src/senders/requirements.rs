@@ -3,7 +3,7 @@
 //! Gmail asks all senders for a forward-confirmed PTR record and for SPF or DKIM. From 5,000
 //! messages a day, both Gmail and Outlook.com ask for SPF, DKIM and a DMARC policy that passes.
 use super::Status;
-use crate::{Finding, ok, warn};
+use crate::{Finding, advise, ok};
 
 /// How the mail of a domain fares from its worst source.
 #[derive(Debug, Clone, Copy)]
@@ -38,7 +38,7 @@ fn finding(domain: &str, requirements: &str, conditions: &[(&str, Status)]) -> F
     match worst {
         Status::Met => ok(domain, text("are met")),
         Status::Delegated => ok(domain, text("depend on the smart host")),
-        Status::Unknown => warn(domain, text("could not be checked"), help),
-        Status::Unmet => warn(domain, text("are not met"), help),
+        Status::Unknown => advise(domain, text("could not be checked"), help),
+        Status::Unmet => advise(domain, text("are not met"), help),
     }
 }
