@@ -7,7 +7,7 @@ pub(crate) mod start;
 
 use crate::{Cli, Format, Output, UsageError};
 use clap::Subcommand;
-use operate::{audit, backup, cluster, console, doctor, events, message, node, queue, restore};
+use operate::{audit, backup, cluster, console, doctor, events, message, node, notices, queue, restore};
 use protect_and_prove::{certified, content, encryption, keys, pki, proof, statement, tls, trace};
 use receive_and_send::{api_key, dkim, dmarc, explain, policy, sendmail, suppression, webhook};
 use start::{certificate, context, dns, import, roles, setup};
@@ -23,7 +23,7 @@ pub(crate) enum Command {
     ///   sealane setup --hostname mx.example.org --domain example.org --route imap.example.org
     ///   sealane setup --hostname mx.example.org --domain example.org --dry-run
     #[command(verbatim_doc_comment)]
-    Setup(setup::SetupArgs),
+    Setup(Box<setup::SetupArgs>),
     /// Add this server to a cluster, using the invitation from `sealane node invite`.
     Join(setup::join::JoinArgs),
     /// Translate the configuration of Postfix into a policy.
@@ -32,6 +32,9 @@ pub(crate) enum Command {
     /// Check for problems with certificates, processes, ports, disks, the cluster, its policy and
     /// DNS.
     Doctor(doctor::DoctorArgs),
+    /// Tell people when mail stops: install the timer, and list or silence what it has found.
+    #[command(subcommand)]
+    Notices(notices::NoticesCommand),
     /// Serve the web console: for yourself on this machine, or with --config for a team.
     Console(console::ConsoleArgs),
     /// Manage contexts: saved cluster addresses and identities.
@@ -169,6 +172,7 @@ pub(crate) async fn run(mut cli: Cli) -> anyhow::Result<()> {
             | Command::Setup(_)
             | Command::Join(_)
             | Command::Import(_)
+            | Command::Notices(notices::NoticesCommand::Run(_) | notices::NoticesCommand::Install(_))
             | Command::Sendmail(_)
             | Command::Proof(_)
             | Command::Statement(statement::StatementArgs { command: Some(_), .. })
@@ -182,7 +186,7 @@ pub(crate) async fn run(mut cli: Cli) -> anyhow::Result<()> {
     }
     roles::check(&cli.command, &cli.connection)?;
     let result = match cli.command {
-        Command::Setup(args) => Box::pin(setup::run(args, &cli.connection, output)).await,
+        Command::Setup(args) => Box::pin(setup::run(*args, &cli.connection, output)).await,
         Command::Join(args) => Box::pin(setup::join::run(args, output)).await,
         Command::Import(c) => import::run(c, chosen),
         Command::Doctor(args) => Box::pin(doctor::run(&args, &cli.connection, output)).await,
@@ -196,6 +200,7 @@ pub(crate) async fn run(mut cli: Cli) -> anyhow::Result<()> {
         Command::Suppression(c) => Box::pin(suppression::run(c, &cli.connection, output)).await,
         Command::Encryption(c) => encryption::run(c, &cli.connection, output).await,
         Command::Cluster(c) => cluster::run(c, &cli.connection, output).await,
+        Command::Notices(c) => Box::pin(notices::run(c, &cli.connection, output)).await,
         Command::Node(c) => node::run(c, &cli.connection, output).await,
         Command::Queue(c) => queue::run(c, &cli.connection, output).await,
         Command::Dns(c) => Box::pin(dns::run(c, &cli.connection, chosen)).await,

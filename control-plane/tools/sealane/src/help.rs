@@ -6,7 +6,7 @@ const GROUPS: [(&str, &str); 5] = [
     ("Start", "setup join import context whoami certificate dns"),
     ("Receive and send", "policy dkim dmarc api-key webhook suppression explain sendmail"),
     ("Protect and prove", "pki tls keys content encryption trace proof certified statement"),
-    ("Operate", "doctor cluster node queue message events audit console backup restore"),
+    ("Operate", "doctor notices cluster node queue message events audit console backup restore"),
     ("Reference", "completion man"),
 ];
 

@@ -11,6 +11,11 @@ use std::{
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct ControlPlaneConfig {
+    pub(crate) name: Option<String>,
+    pub(crate) listen: Option<SocketAddr>,
+    pub(crate) advertise: Option<String>,
+    #[serde(default)]
+    pub(crate) trace: Trace,
     pub(crate) data_dir: PathBuf,
     #[serde(default = "sealane_config::control::default_reserve")]
     pub(crate) disk_reserve: sealane_config::ByteSize,
@@ -26,6 +31,9 @@ pub(crate) struct RelayConfig {
     #[serde(default)]
     pub(crate) listeners: Listeners,
     pub(crate) certificate: Certificates,
+    pub(crate) client_certificate: Option<CertificateFiles>,
+    #[serde(default)]
+    pub(crate) control_plane: Vec<String>,
     #[serde(default)]
     pub(crate) resolver: Resolver,
     #[serde(default)]
@@ -38,6 +46,12 @@ pub(crate) struct RelayConfig {
 }
 
 #[derive(Debug, Deserialize)]
+pub(crate) struct ConsoleConfig {
+    pub(crate) certificate: CertificateFiles,
+    pub(crate) identity: IdentityConfig,
+}
+
+#[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Telemetry {
     pub(crate) otlp_endpoint: Option<String>,
@@ -47,6 +61,11 @@ pub(crate) struct Telemetry {
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Resolver {
     pub(crate) exchange_names: Vec<String>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+pub(crate) struct Trace {
+    pub(crate) certificate: Option<PathBuf>,
 }
 
 #[derive(Debug, Default, Deserialize)]

@@ -7,5 +7,6 @@ pub(crate) mod doctor;
 pub(crate) mod events;
 pub(crate) mod message;
 pub(crate) mod node;
+pub(crate) mod notices;
 pub(crate) mod queue;
 pub(crate) mod restore;

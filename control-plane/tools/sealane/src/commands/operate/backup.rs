@@ -30,8 +30,8 @@ use s3::S3Url;
 use sealane_backup::{ACME_KEY, ACME_NAME, Digest, PrivateKeys, RewindPoint, Table, Writer, group_at};
 use sealane_cluster_admin::NodeChannel;
 use sealane_runtime::shutdown;
-use sealane_types::MessageId;
-use sealane_wire::v1::{self, backup_client::BackupClient, export_frame::Frame};
+use sealane_types::{MessageId, sanitize};
+use sealane_wire::v1::{self, backup_client::BackupClient, export_frame::Frame, observation::About};
 use serde_json::json;
 use std::{
     path::{Path, PathBuf},
@@ -44,6 +44,10 @@ const FRAME_TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_FRAME_BYTES: usize = 16 << 20;
 /// How often an interrupted export restarts the retry timeout of its group, or the whole upload.
 const MAX_RESTARTS: u32 = 4;
+/// Timeout for recording the result of a backup.
+const RECORD_TIMEOUT: Duration = Duration::from_secs(10);
+/// Maximum length of the recorded cause of a failure, in bytes.
+const MAX_FAILURE_BYTES: usize = 400;
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum BackupCommand {
@@ -111,15 +115,30 @@ pub(crate) async fn run(command: BackupCommand, connection: &Connection, output:
     match command {
         BackupCommand::Create { out, passphrase_file, encrypt } => {
             let passphrase = passphrase_file.map(PassphraseFile::new);
-            create(connection, output, &out, passphrase.as_ref(), encrypt).await.map(drop)
+            let result = create(connection, output, &out, passphrase.as_ref(), encrypt).await;
+            record(connection, result.map(drop)).await
         }
-        BackupCommand::Rotate(args) => rotation::run(args, connection, output).await,
+        BackupCommand::Rotate(args) => record(connection, rotation::run(args, connection, output).await).await,
         BackupCommand::List { dir } => listing::run(&dir, output).await,
         BackupCommand::Inspect { file, passphrase_file } => {
             let passphrase = passphrase_file.map(PassphraseFile::new);
             inspect(output, &file, passphrase.as_ref())
         }
     }
+}
+
+/// Tells the cluster the `result` of a backup, for `doctor`, and returns it. Without that record, as in an older
+/// cluster, the backup is still good.
+async fn record(connection: &Connection, result: anyhow::Result<()>) -> anyhow::Result<()> {
+    let (name, failure) = match &result {
+        Ok(()) => (v1::Observation::BACKUP_SUCCESS, String::new()),
+        Err(e) => (v1::Observation::BACKUP_FAILURE, sanitize(format!("{e:#}").as_bytes(), MAX_FAILURE_BYTES)),
+    };
+    let observation = v1::Observation::new(name, About::Backup(v1::BackupObservation { at_ms: 0, failure }));
+    if let Ok(nodes) = connection.entries() {
+        drop(tokio::time::timeout(RECORD_TIMEOUT, nodes.put_observation(observation, None)).await);
+    }
+    result
 }
 
 // ---- create

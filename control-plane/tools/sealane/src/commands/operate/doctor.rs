@@ -1,11 +1,12 @@
 //! `sealane doctor`: checks an installation for problems and suggests fixes.
 //!
 //! The checks of this machine are here. Those of the cluster and of DNS are in `sealane-doctor`.
+mod address;
 mod certificates;
-mod configuration;
+pub(super) mod configuration;
 mod hooks;
 mod pickup;
-mod processes;
+pub(super) mod processes;
 mod report;
 mod sockets;
 mod spool;
@@ -13,116 +14,153 @@ mod telemetry;
 
 use crate::{
     Connection, Output,
-    commands::start::{certificate, dns::local_host},
+    commands::start::{certificate, dns::local_host, setup},
     connect::report_gaps,
     local_config,
 };
 use clap::Args;
-use report::Report;
+pub(super) use report::Report;
 use sealane_admin_client::dns::hosts;
 use sealane_doctor::{
-    Finding, Severity, check_acme, check_cluster, check_dmarc, check_dns, check_relay_health, check_senders, fail,
-    lost_volume_key, no_cluster, ok, warn,
+    ClusterReport, Concern, Finding, Severity, advise, check_acme, check_cluster, check_dmarc, check_dns,
+    check_relay_health, check_senders, fail, local, lost_volume_key, no_cluster, ok, runbook, under, warn,
 };
+use sealane_wire::v1;
 use std::{net::SocketAddr, path::PathBuf};
 
 #[derive(Args, Debug)]
 pub(crate) struct DoctorArgs {
-    /// Skip the DNS checks.
-    #[arg(long)]
-    no_dns: bool,
+    #[command(flatten)]
+    checks: CheckArgs,
     /// Exit with 1 on a warning too.
     #[arg(long)]
     strict: bool,
+}
+
+/// What is checked.
+#[derive(Args, Debug)]
+pub(crate) struct CheckArgs {
+    /// Skip the DNS checks.
+    #[arg(long)]
+    no_dns: bool,
     /// The DNS server to query, as address:port. Default: this machine's name servers.
     #[arg(long, value_name = "ADDRESS", conflicts_with = "no_dns")]
     name_server: Option<SocketAddr>,
     /// Configuration of this machine's control-plane node.
-    #[arg(long, value_name = "FILE", default_value = crate::commands::start::setup::CONFIG)]
-    control_plane: PathBuf,
+    #[arg(long, value_name = "FILE", default_value = setup::CONFIG)]
+    pub(super) control_plane: PathBuf,
     /// Configuration of this machine's relay node.
-    #[arg(long, value_name = "FILE", default_value = crate::commands::start::setup::RELAY_CONFIG)]
-    relay_node: PathBuf,
+    #[arg(long, value_name = "FILE", default_value = setup::RELAY_CONFIG)]
+    pub(super) relay_node: PathBuf,
+}
+
+/// What the checks have learnt besides their findings.
+#[derive(Debug)]
+pub(super) struct Examination {
+    /// Absent unless the policy was fetched.
+    pub(super) notices: Option<v1::NoticeSettings>,
+    /// Whether the whole cluster has answered.
+    pub(super) is_complete: bool,
 }
 
 pub(crate) async fn run(args: &DoctorArgs, connection: &Connection, output: Output) -> anyhow::Result<()> {
     let mut all = Report::new(output);
-    let control = configured::<local_config::ControlPlaneConfig>(&args.control_plane, &mut all);
-    let relay = configured::<local_config::RelayConfig>(&args.relay_node, &mut all);
+    Box::pin(examine(&args.checks, connection, &mut all)).await;
+    all.finish(if args.strict { Severity::Warn } else { Severity::Fail })
+}
+
+/// Runs all checks, and adds their findings to `all`.
+pub(super) async fn examine(args: &CheckArgs, connection: &Connection, all: &mut Report) -> Examination {
+    let control = configured::<local_config::ControlPlaneConfig>(&args.control_plane, all);
+    let relay = configured::<local_config::RelayConfig>(&args.relay_node, all);
     if let Some(control) = &control {
-        all.extend(certificates::identity("control-plane", &control.identity));
-        all.extend(processes::volume(control));
-        all.extend(processes::readiness("control-plane", control.metrics_listen).await);
+        all.extend(local(runbook::IDENTITY, certificates::identity("control-plane", &control.identity)));
+        all.extend(local(runbook::DISK, processes::volume(control)));
+        all.extend(local(runbook::NODE, processes::readiness("control-plane", control.metrics_listen).await));
         all.extend(telemetry::check("control-plane", control.telemetry.as_ref()));
     }
     if let Some(relay) = &relay {
-        all.extend(certificates::identity("relay-node", &relay.identity));
-        all.extend(certificates::public(&relay.certificate, &relay.hostname));
-        all.extend(processes::readiness("relay-node", relay.metrics_listen).await);
-        all.extend(processes::ports(&relay.listeners).await);
+        all.extend(local(runbook::IDENTITY, certificates::identity("relay-node", &relay.identity)));
+        all.extend(local(runbook::CERTIFICATE, certificates::public(&relay.certificate, &relay.hostname)));
+        let readiness = processes::readiness("relay-node", relay.metrics_listen).await;
+        // The closed ports of a relay that does not run need no notices of their own.
+        let concern = if Severity::worst(&readiness) == Severity::Ok { Concern::Fault } else { Concern::Advice };
+        let ports = processes::ports(&relay.listeners).await.into_iter().map(|port| port.with_concern(concern));
+        all.extend(local(runbook::RELAY, readiness.into_iter().chain(ports)));
         all.extend(telemetry::check("relay-node", relay.telemetry.as_ref()));
     }
-    let mut policy = None;
     let mut acme_state = None;
-    let mut reports = Vec::new();
-    let mut appendix = Vec::new();
+    let mut report = ClusterReport::default();
     match connection.cluster().await {
         Ok(cluster) => {
-            let report = Box::pin(check_cluster(&cluster)).await;
+            report = Box::pin(check_cluster(&cluster)).await;
             report_gaps(report.held_mail_gaps.as_ref());
             all.extend(report.findings);
             // Without a policy the cluster did not answer, which is reported already.
             if let Some(policy) = &report.policy {
                 if let Some(relay) = &relay {
                     all.extend(hooks::check(&relay.checks, policy));
-                    all.extend(sockets::check(policy));
+                    all.extend(local(runbook::ROUTE, sockets::check(policy)));
                 }
                 let usage = certificate::usage(relay.as_ref());
                 let (findings, state) = Box::pin(check_acme(&cluster, policy, usage)).await;
                 all.extend(findings);
                 acme_state = state;
             }
-            policy = report.policy;
-            reports = report.relays;
-            appendix = report.appendix;
-            if let Some(policy) = policy.as_ref().filter(|_| !args.no_dns) {
-                let dmarc = check_dmarc(&cluster, args.name_server, &reports, policy);
-                appendix.extend(Box::pin(dmarc).await);
+            if let Some(policy) = report.policy.as_ref().filter(|_| !args.no_dns) {
+                let dmarc = check_dmarc(&cluster, args.name_server, &report.relays, policy);
+                report.appendix.extend(Box::pin(dmarc).await);
             }
         }
         Err(e) => all.extend([no_cluster(format!("{e:#}"))]),
     }
+    let policy = report.policy.as_ref();
     if let Some(tunnel) = &connection.tunnel {
         all.extend(tunnel.volume_key_problem.as_deref().map(lost_volume_key));
     }
     if let Some(relay) = &relay {
-        all.extend(pickup::check(relay, policy.as_ref()));
+        all.extend(local(runbook::ANY, pickup::check(relay, policy)));
     }
     if !args.no_dns {
         let hostname = relay.as_ref().map(|r| r.hostname.as_str());
-        let local = relay.as_ref().map(local_host);
-        let hosts = hosts(Vec::new(), local.as_ref(), acme_state.as_ref());
+        let own_host = relay.as_ref().map(local_host);
+        let hosts = hosts(Vec::new(), own_host.as_ref(), acme_state.as_ref());
         let records = async {
-            all.extend(Box::pin(check_dns(args.name_server, hostname, &hosts, policy.as_ref())).await);
+            all.extend(under(runbook::DNS, Box::pin(check_dns(args.name_server, hostname, &hosts, policy)).await));
         };
-        let senders = async {
-            let checks = check_senders(args.name_server, &hosts, &reports, policy.as_ref()?);
-            Some(Box::pin(checks).await)
-        };
+        let senders = async { Some(Box::pin(check_senders(args.name_server, &hosts, &report.relays, policy?)).await) };
         let ((), senders) = tokio::join!(records, senders);
-        all.extend(senders.into_iter().flatten());
+        all.extend(under(runbook::DNS, senders.into_iter().flatten()));
     }
-    all.extend(check_relay_health(&reports));
-    all.extend(appendix);
-    if control.is_some() {
-        all.extend(configuration::check(configuration::CONTROL_PLANE, &args.control_plane));
+    all.extend(check_relay_health(&report.relays));
+    all.extend(report.appendix);
+    if let Some(control) = &control {
+        all.extend(local(runbook::NODE, configuration::check(configuration::CONTROL_PLANE, &args.control_plane)));
+        let trace = control.trace.certificate.iter().map(|file| certificates::expiry("certificate for traces", file));
+        all.extend(local(runbook::CERTIFICATE, trace));
+        all.extend(address::check(control, all.findings()).await);
     }
     if let Some(relay) = &relay {
-        all.extend(configuration::check(configuration::RELAY_NODE, &args.relay_node));
+        all.extend(local(runbook::RELAY, configuration::check(configuration::RELAY_NODE, &args.relay_node)));
         all.extend(Box::pin(hooks::probe(&relay.checks)).await);
+        let client =
+            relay.client_certificate.iter().map(|files| certificates::expiry("client certificate", &files.certificate));
+        all.extend(local(runbook::CERTIFICATE, client));
     }
-    all.extend(spool::check().await);
-    all.finish(if args.strict { Severity::Warn } else { Severity::Fail })
+    if let Some(console) =
+        configured::<local_config::ConsoleConfig>(&args.relay_node.with_file_name("console.yaml"), all)
+    {
+        all.extend(local(runbook::IDENTITY, certificates::identity("console", &console.identity)));
+        all.extend(local(
+            runbook::CERTIFICATE,
+            [certificates::expiry("certificate of console", &console.certificate.certificate)],
+        ));
+    }
+    all.extend(local(runbook::SPOOL, spool::check().await));
+    if args.relay_node.as_os_str() == setup::RELAY_CONFIG && relay.is_some() && !setup::notices::is_installed() {
+        all.extend([advise("notices", "this machine tells nobody when mail stops", "sealane notices install")]);
+    }
+    Examination { notices: report.notices, is_complete: report.is_complete }
 }
 
 /// Reads a configuration file if it exists. A read or parse error is added to `findings`.
@@ -134,7 +172,7 @@ fn configured<T: serde::de::DeserializeOwned>(path: &std::path::Path, findings: 
         Ok(read) => Some(read),
         Err(e) => {
             let help = "correct it: docs/configuration.md has all fields";
-            findings.extend([fail("configuration", format!("{e:#}"), help)]);
+            findings.extend(local(runbook::ANY, [fail("configuration", format!("{e:#}"), help)]));
             None
         }
     }

@@ -31,7 +31,7 @@ pub(crate) fn check(command: &Command, connection: &Connection) -> anyhow::Resul
     let path = match command {
         Command::Audit(_) => "/sealane.v1.Admin/ListAudit",
         Command::Certificate(_) => "/sealane.v1.Acme/GetState",
-        Command::Doctor(_) | Command::Keys(_) => "/sealane.v1.Policy/Get",
+        Command::Doctor(_) | Command::Keys(_) | Command::Notices(_) => "/sealane.v1.Policy/Get",
         Command::Encryption(_) => "/sealane.v1.Encryption/GetEncryption",
         Command::Pki(PkiCommand::Revocation(_)) => "/sealane.v1.Pki/ListRevocations",
         Command::Tls(_) => "/sealane.v1.Transport/ListTlsReports",

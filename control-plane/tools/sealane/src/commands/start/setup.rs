@@ -6,6 +6,7 @@ pub(crate) mod invite;
 pub(crate) mod join;
 pub(crate) mod machine;
 mod msmtp;
+pub(crate) mod notices;
 mod own_cluster;
 mod plan;
 mod providers;
@@ -70,6 +71,10 @@ pub(crate) struct SetupArgs {
     /// The first user or application that may send outgoing mail. Its password is generated.
     #[arg(long, value_name = "NAME", default_value = "app")]
     submitter: String,
+    /// An address that is told when mail stops; may be given several times. Name one outside your domains too.
+    /// Default: the postmaster.
+    #[arg(long, value_name = "ADDRESS", value_delimiter = ',', conflicts_with = "restore")]
+    notify: Vec<String>,
     /// Start with this policy file, instead of writing a first one. No mail is accepted before it is
     /// in force, so use it on a machine to which your MX record already leads.
     #[arg(
@@ -146,8 +151,9 @@ impl InstallTarget {
         let packaged = |path: &str| self.root.join(path).exists();
         let mut parts = Vec::new();
         if !packaged("usr/lib/systemd/system/sealane-control-plane.service") {
-            parts.extend(plan::units(&self.programs(programs)?));
+            parts.extend(plan::units(plan::UNITS, &self.programs(programs)?));
         }
+        parts.extend(notices::units(self, programs)?);
         if !self.is_live {
             parts.extend(plan::accounts(machine));
         }
@@ -262,6 +268,7 @@ fn bootstrap_files(
     parts.push(issued(format!("/etc/sealane/{control}"), Owner::Control, subject));
     let subject = plan::subject(&relay, Role::Relay);
     parts.push(issued(format!("/etc/sealane/{relay}"), Owner::Relay, subject));
+    parts.push(notices::issued(&site.root, &machine.name));
     parts.extend(match (&args.certificate, &machine.acme) {
         (Some(certificate), _) => {
             let pair = public_pair(certificate, key, &machine.hostname)?;
@@ -276,6 +283,7 @@ fn bootstrap_files(
         let first = || policy.clone().part(random_text(PASSWORD_LEN));
         parts.extend(args.policy.is_none().then(first));
         parts.push(providers::file());
+        parts.push(notices::policy_file(&args.notify)?);
     }
     parts.push(plan::context(machine));
     parts.extend(site.system_parts(machine, args.programs.as_deref())?);
@@ -352,6 +360,9 @@ pub(crate) async fn run(args: SetupArgs, connection: &Connection, output: Output
                     Some(policy) => policy.apply_first().await?,
                     None => PolicyFile::read(Path::new(POLICY))?.apply_first().await?,
                 }
+            }
+            if !args.notify.is_empty() {
+                notices::apply(&args.notify).await?;
             }
         }
         if args.sendmail {
@@ -441,7 +452,7 @@ async fn start(site: &InstallTarget, outcomes: &[(String, FileOutcome)]) -> anyh
         return Ok(Stage::Written);
     }
     if services::has_systemd() {
-        services::start()?;
+        services::start(&[&plan::unit_names()[..], &[notices::TIMER]].concat())?;
     } else {
         // On a repeated run, the user may have just started the services, so give them time to
         // answer.

@@ -1,5 +1,5 @@
 //! Checks this machine's certificates: their keys, names, issuers and expiry.
-use super::{Finding, fail, ok, warn};
+use super::{Finding, advise, fail, ok, warn};
 use crate::{local_config::Certificates, output::now_ms, x509};
 use rustls::{
     RootCertStore,
@@ -11,7 +11,7 @@ use sealane_runtime::{
     pem::PemFile,
 };
 use sealane_types::DAY_SECONDS;
-use std::sync::Arc;
+use std::{path::Path, sync::Arc};
 
 fn now() -> i64 {
     i64::try_from(now_ms() / 1000).unwrap_or(i64::MAX)
@@ -27,7 +27,7 @@ fn check_validity(subject: &str, info: &x509::CertificateInfo, now: i64, renew: 
         return fail(subject, "the certificate has expired", renew);
     }
     let text = format!("the certificate is valid for {} more days", left / DAY_SECONDS.cast_signed());
-    if left.unsigned_abs() < sealane_doctor::RENEWAL_MARGIN.as_secs() {
+    if left.unsigned_abs() < sealane_wire::RENEWAL_MARGIN_MS / 1000 {
         warn(subject, text, renew)
     } else {
         ok(subject, text)
@@ -50,6 +50,18 @@ pub(super) fn identity(process: &str, files: &IdentityConfig) -> Vec<Finding> {
         let help = "run this as root, or correct the files that `identity` names";
         fail(&subject, format!("{e:#}"), help)
     })]
+}
+
+/// Checks the validity period of a certificate that its process loads again when the file changes.
+pub(super) fn expiry(subject: &str, certificate: &Path) -> Finding {
+    let read = || {
+        let chain = PemFile::read(certificate)?.certificates()?;
+        x509::info(chain.first().ok_or_else(|| anyhow::anyhow!("no certificate"))?)
+    };
+    match read() {
+        Ok(info) => check_validity(subject, &info, now(), &format!("renew {}", certificate.display())),
+        Err(e) => warn(subject, format!("{e:#}"), "run this as root, or correct the configuration"),
+    }
 }
 
 /// Whether the chain is valid for `host` under the public WebPKI roots.
@@ -98,7 +110,7 @@ pub(super) fn public(certificates: &Certificates, hostname: &str) -> Vec<Finding
             };
             let help = "other servers accept it, but mail clients warn about it: \
                         docs/install.md explains how to get a publicly trusted one";
-            all.push(warn(subject, format!("{path} {what}"), help));
+            all.push(advise(subject, format!("{path} {what}"), help));
         }
     }
     all

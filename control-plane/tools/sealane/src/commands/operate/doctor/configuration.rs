@@ -9,12 +9,12 @@ use std::{
 };
 
 /// A program, and the account under which its service runs.
-pub(super) type Program = (&'static str, &'static str);
+pub(crate) type Program = (&'static str, &'static str);
 pub(super) const CONTROL_PLANE: Program = ("control-plane", "sealane-control");
-pub(super) const RELAY_NODE: Program = ("relay-node", "sealane-relay");
+pub(crate) const RELAY_NODE: Program = ("relay-node", "sealane-relay");
 
-/// Returns a finding if the program refuses `config`. One that is missing or too old for `--check` gives none.
-pub(super) fn check((name, account): Program, config: &Path) -> Option<Finding> {
+/// Returns the command that runs a program with `config`, under the account of its service if that is possible.
+pub(crate) fn command((name, account): Program, config: &Path) -> Command {
     let beside = std::env::current_exe().ok().map(|me| me.with_file_name(name));
     let program = beside.filter(|path| path.is_file()).unwrap_or_else(|| name.into());
     let mut command = Command::new(&program);
@@ -23,13 +23,19 @@ pub(super) fn check((name, account): Program, config: &Path) -> Option<Finding> 
         command = Command::new("runuser");
         command.args(["-u", account, "--"]).arg(&program);
     }
-    let command = command.arg("--check").arg("--config").arg(config);
-    let output = command.stdin(Stdio::null()).output().ok()?;
+    command.arg("--config").arg(config);
+    command
+}
+
+/// Returns a finding if the program refuses `config`. One that is missing or too old for `--check` gives none.
+pub(super) fn check(program: Program, config: &Path) -> Option<Finding> {
+    let (name, _) = program;
+    let output = command(program, config).arg("--check").stdin(Stdio::null()).output().ok()?;
     (output.status.code() == Some(exit_code::CONFIG.into())).then(|| {
         let error = String::from_utf8_lossy(&output.stderr);
         let text = format!("its next start would fail: {}", error.trim());
         let help = format!("correct it before a restart. {name} --check --config {} tests it", config.display());
-        warn("configuration", text, help)
+        warn("configuration", text, help).about(name)
     })
 }
 

@@ -1,5 +1,5 @@
 //! Warns of the hooks of this machine's relay that are down, or would sign the mail of strangers.
-use super::{Finding, warn};
+use super::{Finding, advise};
 use futures_util::future::join_all;
 use sealane_config::relay::HookConfig;
 use sealane_doctor::hook_failure;
@@ -44,7 +44,7 @@ pub(super) fn check(checks: &Value, policy: &v1::PolicySet) -> Vec<Finding> {
             hook.name, trusted?
         );
         let help = "give the hook trustIsLogin: false, or true if these clients send only your own mail";
-        Some(warn("hook", text, help))
+        Some(advise("hook", text, help))
     };
     let hooks = checks["hooks"].as_array().into_iter().flatten();
     hooks.filter_map(finding).collect()

@@ -1,5 +1,5 @@
 //! Checks that the links which this machine's relay node sends can lead to its pick-up pages.
-use super::{Finding, fail, ok, warn};
+use super::{Finding, advise, fail, ok, warn};
 use crate::{local_config::RelayConfig, x509};
 use sealane_runtime::pem::PemFile;
 use sealane_types::BaseUrl;
@@ -27,7 +27,7 @@ pub(super) fn check(relay: &RelayConfig, policy: Option<&v1::PolicySet>) -> Opti
     };
     Some(if relay.listeners.https.is_none() {
         let text = format!("links lead to {url}, but this relay node has no HTTPS port");
-        warn(SUBJECT, text, "set listeners.https, unless other relay nodes serve that address")
+        advise(SUBJECT, text, "set listeners.https, unless other relay nodes serve that address")
     } else if !has_certificate(relay, url.host()) {
         let text = format!("links lead to {url}, but no certificate of this relay node has that name");
         let help = "get one that has it, or add it to certificate.acme.names: otherwise browsers warn of an attack";

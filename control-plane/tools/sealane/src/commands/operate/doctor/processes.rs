@@ -55,7 +55,7 @@ pub(super) async fn readiness(name: &str, metrics: Option<SocketAddr>) -> Vec<Fi
 
 /// Returns the address to connect to for a listen address, replacing a wildcard address with
 /// loopback.
-fn connect_address(mut address: SocketAddr) -> SocketAddr {
+pub(crate) fn connect_address(mut address: SocketAddr) -> SocketAddr {
     if address.ip().is_unspecified() {
         address.set_ip(match address.ip() {
             IpAddr::V4(_) => Ipv4Addr::LOCALHOST.into(),

@@ -12,7 +12,7 @@ use std::io::IsTerminal;
 const SUBJECT_WIDTH: usize = 26;
 
 #[derive(Debug)]
-pub(super) struct Report {
+pub(crate) struct Report {
     output: Output,
     /// Whether each finding is printed at once, because somebody is watching.
     is_live: bool,
@@ -20,17 +20,21 @@ pub(super) struct Report {
 }
 
 impl Report {
-    pub(super) fn new(output: Output) -> Self {
+    pub(crate) fn new(output: Output) -> Self {
         Self { output, is_live: output == Output::Table && std::io::stdout().is_terminal(), findings: Vec::new() }
     }
 
-    pub(super) fn extend(&mut self, findings: impl IntoIterator<Item = Finding>) {
+    pub(crate) fn extend(&mut self, findings: impl IntoIterator<Item = Finding>) {
         for finding in findings {
             if self.is_live {
                 say!("{}", line(&finding));
             }
             self.findings.push(finding);
         }
+    }
+
+    pub(crate) fn findings(&self) -> &[Finding] {
+        &self.findings
     }
 
     /// Prints what has not been printed yet. Fails if a finding has at least the severity `fatal`.

@@ -1,6 +1,7 @@
 //! Checks the spool of `sendmail` on this machine. Programs such as cron believe that its mail has been sent.
 use super::{Finding, warn};
 use crate::output::{date, now_ms};
+use sealane_doctor::messages_are;
 use sealane_sendmail::{SpoolState, Spooled};
 use sealane_types::sanitize;
 
@@ -38,13 +39,13 @@ fn evaluate(messages: &[Spooled], now_ms: u64) -> Vec<Finding> {
             ),
             SpoolState::Unreadable => ("unreadable".to_owned(), "check the disk; to remove one: sendmail --delete ID"),
         };
-        let count = match stuck.count() + 1 {
-            1 => "1 message is".to_owned(),
-            count => format!("{count} messages are"),
-        };
+        let count = messages_are(stuck.count() as u64 + 1);
         // The quotes show where the relay's words end, so that they cannot pose as our advice.
         let reason = sanitize(oldest.reason.as_bytes(), MAX_REASON_BYTES);
-        Some(warn(SUBJECT, format!("{count} {what}\n{}: {reason:?}", oldest.id), help))
+        Some(
+            warn(SUBJECT, format!("{count} {what}\n{}: {reason:?}", oldest.id), help)
+                .about(format!("{state:?}").to_lowercase()),
+        )
     };
     [SpoolState::Waiting, SpoolState::Refused, SpoolState::Unreadable].into_iter().filter_map(finding).collect()
 }

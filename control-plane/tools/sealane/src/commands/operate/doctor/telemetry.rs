@@ -1,5 +1,5 @@
 //! Checks that telemetry does not leave the machine without TLS.
-use super::{Finding, fail, ok, warn};
+use super::{Finding, advise, fail, ok};
 use crate::local_config::Telemetry;
 use sealane_runtime::telemetry::Endpoint;
 
@@ -8,7 +8,7 @@ const SUBJECT: &str = "telemetry";
 pub(super) fn check(process: &str, telemetry: Option<&Telemetry>) -> Option<Finding> {
     let url = telemetry?.otlp_endpoint.as_deref()?;
     Some(match url.parse::<Endpoint>() {
-        Ok(collector) if collector.is_exposed() => warn(
+        Ok(collector) if collector.is_exposed() => advise(
             SUBJECT,
             format!("{process} exports to {collector} without TLS"),
             "write https:// in `telemetry.otlpEndpoint`, or run a collector on this machine",

@@ -2,7 +2,7 @@
 use super::{
     acme::AcmeSettings,
     files::Target,
-    full_name,
+    full_name, notices,
     plan::{self, CONFIG, CONTEXTS, PKI, PORT, RELAY_CONFIG},
     public_pair,
     shared_settings::SharedSettings,
@@ -70,6 +70,9 @@ pub(crate) struct Invitation {
     pub(crate) ca: String,
     pub(crate) control_plane: CertificateAndKey,
     pub(crate) relay_node: CertificateAndKey,
+    /// The identity of the timer for notices. An older release writes none.
+    #[serde(default)]
+    pub(crate) doctor: Option<CertificateAndKey>,
     /// The certificate and key for the SMTP listeners, unless the relays use ACME.
     pub(crate) public: Option<CertificateAndKey>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -214,6 +217,7 @@ pub(crate) async fn run(args: InviteArgs, connection: &Connection, output: Outpu
         ca: authority.pair.certificate.clone(),
         control_plane: issue(format!("control-plane-{}", args.name), Role::Control)?,
         relay_node: issue(format!("relay-node-{}", args.name), Role::Relay)?,
+        doctor: Some(authority.issue(&notices::subject(&args.name))?),
         public,
         acme,
         pickup_url: relay.pickup.url.filter(|_| relay.listeners.https.is_some_and(|address| address.port() == 443)),

@@ -3,7 +3,7 @@ use super::{
     InstallTarget, RELAY_READY_TIMEOUT, checked_address,
     files::{FileOutcome, FileSet, Files, Owner, Target},
     invite::{Invitation, VERSION},
-    is_public, machine,
+    is_public, machine, notices,
     plan::{self, CA, Machine},
     prepare, services, start,
     summary::{files_json, files_text, not_started},
@@ -77,6 +77,7 @@ fn parts(
         plan::given(&control, Owner::Control, &invitation.control_plane),
         plan::given(&relay, Owner::Relay, &invitation.relay_node),
     ];
+    parts.extend(invitation.doctor.as_ref().map(notices::given));
     parts.extend(match (&invitation.acme, &invitation.public) {
         (Some(acme), _) => acme.ca_file(),
         (None, Some(pair)) => Some(plan::given(plan::PUBLIC, Owner::Relay, pair)),

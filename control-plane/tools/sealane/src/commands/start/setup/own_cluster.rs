@@ -1,5 +1,6 @@
 //! Calls to the cluster that setup has just started, and its first policy.
 use super::{
+    notices,
     plan::{CA, PKI, PORT},
     providers,
 };
@@ -43,17 +44,18 @@ impl PolicyFile {
         Ok(Self { name, documents })
     }
 
-    /// Applies this file and that of the providers in one change, so that any failure leaves the cluster
+    /// Applies this file and those of the providers and the notices in one change, so that any failure leaves the cluster
     /// without a policy, and setup can be run again.
     pub(super) async fn apply_first(&self) -> anyhow::Result<()> {
         let providers = Self::read(Path::new(providers::POLICY))?;
+        let notices = Self::read(Path::new(notices::POLICY))?;
         let request = v1::PolicyApplyRequest {
-            documents: providers::added_to(self.documents.clone(), providers.documents),
+            documents: providers::added_to(self.documents.clone(), [providers.documents, notices.documents].concat()),
             ..Default::default()
         };
         let applied = Box::pin(apply::send(&connection(), request)).await;
-        let both = format!("{} or {}", self.name, providers.name);
-        applied.map(drop).map_err(|error| with_advice(&error, &both))
+        let all = format!("{}, {} or {}", self.name, providers.name, notices.name);
+        applied.map(drop).map_err(|error| with_advice(&error, &all))
     }
 }
 

@@ -32,7 +32,7 @@ pub(crate) const RELAY_METRICS: u16 = 9091;
 /// Validity of the certificates that setup issues, in days.
 const VALIDITY_DAYS: u16 = 365;
 
-const UNITS: [(&str, &str); 2] = [
+pub(super) const UNITS: [(&str, &str); 2] = [
     ("sealane-control-plane.service", include_str!("../../../../systemd/sealane-control-plane.service")),
     ("sealane-relay-node.service", include_str!("../../../../systemd/sealane-relay-node.service")),
 ];
@@ -357,12 +357,12 @@ pub(crate) fn egress_documents(policy: &str) -> Vec<v1::Document> {
 }
 
 /// Returns the systemd units, adjusted to run the binaries in the directory `programs`.
-pub(crate) fn units(programs: &str) -> Vec<FileSet> {
+pub(crate) fn units(units: [(&str, &str); 2], programs: &str) -> Vec<FileSet> {
     let unit = |(name, text): (&str, &str)| {
         let text = text.replace("/usr/bin", programs.trim_end_matches('/'));
         FileSet::text(Target::open(format!("/etc/systemd/system/{name}")), text)
     };
-    UNITS.into_iter().map(unit).collect()
+    units.into_iter().map(unit).collect()
 }
 
 pub(crate) fn unit_names() -> [&'static str; 2] {
@@ -431,7 +431,7 @@ mod tests {
 
     #[test]
     fn units_use_the_given_program_directory() {
-        let parts = units("/opt/sealane/bin/");
+        let parts = units(UNITS, "/opt/sealane/bin/");
         let Contents::Texts(texts) = &parts[0].make else { panic!("a unit is a text") };
         let start = "ExecStart=/opt/sealane/bin/control-plane --config /etc/sealane/control-plane.yaml\n";
         assert!(texts[0].contains(start), "{}", texts[0]);

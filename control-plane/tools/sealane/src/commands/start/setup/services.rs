@@ -3,7 +3,7 @@
 use super::{
     files::Owner,
     machine,
-    plan::{CONTROL_METRICS, PORT, RELAY_METRICS, unit_names},
+    plan::{CONTROL_METRICS, PORT, RELAY_METRICS},
 };
 use anyhow::{Context, bail};
 use std::{
@@ -90,9 +90,10 @@ pub(crate) fn ports_are_free(with_https: bool) -> anyhow::Result<()> {
     )
 }
 
-pub(crate) fn start() -> anyhow::Result<()> {
+/// Enables and starts systemd units.
+pub(crate) fn start(units: &[&str]) -> anyhow::Result<()> {
     run("systemctl", &["daemon-reload"])?;
-    run("systemctl", &[&["enable", "--now"][..], &unit_names()[..]].concat())
+    run("systemctl", &[&["enable", "--now"], units].concat())
 }
 
 /// Queries `/readyz`, and returns whether the process is ready and the response body. Fails if

@@ -56,7 +56,8 @@ impl SetupSummary {
         format!(
             "\nSend a test message, to an address of yours elsewhere (apt-get install swaks):\n\n  swaks --server \
              127.0.0.1:587 --tls --auth PLAIN --auth-user {name} --auth-password {password} \\\n    --from {} --to \
-             you@elsewhere.example\n  sealane queue list\n",
+             you@elsewhere.example\n  sealane queue list\n\n\
+             A timer tells you when mail stops. To see who is told, and whether that arrives: sealane notices test\n",
             self.sender
         )
     }
@@ -87,7 +88,7 @@ impl SetupSummary {
         }
         text += &match self.stage {
             Stage::Written => "\nNothing was started. The services start when the machine boots, if its image enables \
-                               them:\n  systemctl --root=DIR enable sealane-control-plane sealane-relay-node\n"
+                               them:\n  systemctl --root=DIR enable sealane-control-plane sealane-relay-node sealane-doctor.timer\n"
                 .to_owned(),
             Stage::NotStarted => not_started("sealane setup"),
             Stage::Running => "\nSealane runs, on one node with one copy of the mail that waits. \
@@ -151,6 +152,7 @@ pub(super) fn not_started(command: &str) -> String {
         "\nThere is no systemd here. Start these programs, each under its account:\n\n  setpriv --reuid \
          sealane-control --regid sealane-control --clear-groups control-plane --config {CONFIG}\n  setpriv --reuid \
          sealane-relay --regid sealane-relay --clear-groups --inh-caps +net_bind_service \\\n    --ambient-caps \
-         +net_bind_service relay-node --config {RELAY_CONFIG}\n\nThen run `{command}` again: it does the rest.\n"
+         +net_bind_service relay-node --config {RELAY_CONFIG}\n\nThen run `{command}` again: it does the rest.\n\
+         For notices, let cron run `sealane notices run` as root every five minutes.\n"
     )
 }

@@ -1,0 +1,149 @@
+//! `sealane notices run`: one run of the timer. It examines, updates the ledger, calls the URL and sends the notices.
+//!
+//! Each step goes on if an earlier one fails, because that failure is what somebody has to be told of.
+use super::{outbox::Outbox, ping, update, with_defaults};
+use crate::{
+    Connection, Output,
+    commands::operate::doctor::{CheckArgs, Report, examine},
+    output::{now_ms, print},
+};
+use anyhow::{Context, anyhow, ensure};
+use clap::Args;
+use prost::Message;
+use sealane_doctor::{
+    Severity,
+    notices::{Audience, Run, compose, sightings},
+    runbook,
+};
+use sealane_wire::{DOCTOR_PREFIX, v1};
+use serde_json::json;
+use std::{
+    fs::{self, File, OpenOptions},
+    io::Write,
+    os::unix::fs::OpenOptionsExt,
+    path::{Path, PathBuf},
+};
+
+#[derive(Args, Debug)]
+pub(crate) struct RunArgs {
+    #[command(flatten)]
+    checks: CheckArgs,
+    /// The folder in which the timer keeps what it needs while the cluster is down.
+    #[arg(long, value_name = "DIR", default_value = "/var/lib/sealane-doctor")]
+    state: PathBuf,
+}
+
+pub(super) async fn run(args: &RunArgs, given: &Connection, output: Output) -> anyhow::Result<()> {
+    let connection = with_defaults(given, &args.checks.control_plane, &args.checks.relay_node);
+    let mut failures = Vec::new();
+    let _lock = lock(&args.state).map_err(|e| failures.push(e));
+    let file = args.state.join("state");
+    // A damaged file costs at most a repeated notice, because the cluster has the ledger.
+    let mut state = v1::NoticeState::decode(fs::read(&file).unwrap_or_default().as_slice()).unwrap_or_default();
+    let mut report = Report::new(Output::Json);
+    let examination = Box::pin(examine(&args.checks, &connection, &mut report)).await;
+    state.settings = examination.notices.or(state.settings);
+    let settings = state.settings.clone().unwrap_or_default();
+    let cluster = connection.cluster().await.ok();
+    let outbox = Outbox { cluster: cluster.as_ref(), settings: &settings, relay_node: &args.checks.relay_node };
+    report.extend(sealane_doctor::local(runbook::NOTICES, outbox.review(&mut state.unsent).await));
+
+    if let Ok(identity) = connection.identity() {
+        state.machine = identity.workload().name.trim_start_matches(DOCTOR_PREFIX).to_owned();
+    }
+    let machine = state.machine.clone();
+    let run = Run { machine: &machine, now_ms: now_ms(), grace_ms: outbox.grace_ms() };
+    let seen = sightings(report.findings(), &machine, &mut state.once_ok);
+    let queued_before = state.unsent.len();
+    failures.extend(enter(&mut state, run, &seen, examination.is_complete, &outbox).await.err());
+    let written = state.unsent.len() - queued_before;
+    drop(save(&file, &state));
+
+    let ledger = state.ledger.clone().unwrap_or_default();
+    let faults = run.faults(&ledger);
+    let document = settings.document.as_ref().filter(|document| !document.ping_url.is_empty() && faults.is_empty());
+    let mut is_called = false;
+    if let Some(document) = document {
+        is_called = ping::call(document).await.map_err(|e| failures.push(e)).is_ok();
+    }
+    failures.extend(outbox.send(&mut state.unsent).await);
+    failures.extend(save(&file, &state).with_context(|| format!("writing {}", file.display())).err());
+    if state.settings.is_some() && outbox.addresses().is_empty() && document.is_none() && !faults.is_empty() {
+        failures.push(anyhow!("nobody gets notices: name addresses in `to` of the document Notices/site"));
+    }
+
+    let keys = Vec::from_iter(faults.iter().map(|entry| &entry.key));
+    print(output, &json!({ "faults": keys, "notices": written, "urlCalled": is_called }), || {
+        let lines = faults.iter().map(|entry| format!("{}: {}\n", entry.subject, entry.text.replace('\n', "; ")));
+        let url = if is_called { "; the URL has been called" } else { "" };
+        format!("{}faults: {}; new notices: {written}{url}", String::from_iter(lines), faults.len())
+    });
+    for failure in &failures {
+        eprintln!("sealane: {failure:#}");
+    }
+    let is_well = faults.is_empty() && Severity::worst(report.findings()) < Severity::Fail;
+    ensure!(is_well, "something is wrong: sealane doctor shows it");
+    ensure!(failures.is_empty(), "all checks have passed, but this run is incomplete");
+    Ok(())
+}
+
+/// Enters what this run has `seen` in the cluster's ledger or, failing that, in this machine's copy, and writes the
+/// notices that are due. The error says why the cluster's ledger lacks it.
+async fn enter(
+    state: &mut v1::NoticeState,
+    run: Run<'_>,
+    seen: &[v1::LedgerEntry],
+    is_complete: bool,
+    outbox: &Outbox<'_>,
+) -> anyhow::Result<()> {
+    let mut own = state.ledger.take().unwrap_or_default();
+    let change = |ledger: &mut v1::NoticeLedger| {
+        if state.is_unshared {
+            run.merge(ledger, &own);
+        }
+        run.observe(ledger, seen, is_complete);
+        Ok((run.tell(ledger, Audience::Inside), run.tell(ledger, Audience::Outside)))
+    };
+    // Without the settings, this machine would mark as told what it cannot tell.
+    let shared = match outbox.cluster.filter(|_| state.settings.is_some()) {
+        Some(cluster) => update(cluster, change).await,
+        None => Err(anyhow!("the cluster does not answer")),
+    };
+    let ((inside, outside), result) = match shared {
+        Ok((ledger, news)) => {
+            own = ledger;
+            (news, Ok(()))
+        }
+        // The addresses in served domains are reached only through the cluster, and are told when it is back.
+        Err(e) => {
+            run.observe(&mut own, seen, false);
+            let outside = if state.settings.is_some() { run.tell(&mut own, Audience::Outside) } else { Vec::new() };
+            ((Vec::new(), outside), Err(e.context("the findings are known only to this machine")))
+        }
+    };
+    for address in outbox.addresses() {
+        let news = if outbox.settings.inside.contains(&address) { &inside } else { &outside };
+        if !news.is_empty() {
+            state.unsent.push(outbox.write(&address, |head| compose(news, head)));
+        }
+    }
+    state.ledger = Some(own);
+    state.is_unshared = result.is_err();
+    result
+}
+
+/// Waits until no other run uses `folder`, which is created if necessary.
+fn lock(folder: &Path) -> anyhow::Result<File> {
+    let locked =
+        fs::create_dir_all(folder).and_then(|()| File::open(folder)).and_then(|file| file.lock().map(|()| file));
+    locked.with_context(|| folder.display().to_string())
+}
+
+/// Replaces the file atomically. Only its owner may read it, because it has the URL.
+fn save(file: &Path, state: &v1::NoticeState) -> std::io::Result<()> {
+    let temporary = file.with_extension("new");
+    let mut out = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
+    out.write_all(&state.encode_to_vec())?;
+    out.sync_all()?;
+    fs::rename(&temporary, file)
+}
