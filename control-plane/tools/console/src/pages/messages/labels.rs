@@ -41,6 +41,14 @@ impl Badge {
         Self { tone, label }
     }
 
+    /// Like [`Self::of_reason`], for mail that may be deferred only because it `awaits_recipient`.
+    pub(crate) fn of_wait(reason: Reason, awaits_recipient: bool) -> Self {
+        match reason {
+            Reason::Deferred if awaits_recipient => Self { tone: Tone::Info, label: "Awaits recipient" },
+            _ => Self::of_reason(reason),
+        }
+    }
+
     pub(crate) fn of_reason(reason: Reason) -> Self {
         let (tone, label) = match reason {
             Reason::Unspecified => (Tone::Info, "Queued"),

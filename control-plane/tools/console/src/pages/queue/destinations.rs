@@ -79,7 +79,7 @@ fn row(d: &v1::DestinationSummary) -> Row {
         url: ui::url(LIST_PATH, &[("destination", d.destination.as_str())]),
         waiting: Count(d.waiting),
         oldest: Time::from_ms(d.oldest_at_ms).relative(),
-        badge: Badge::of_reason(kind),
+        badge: Badge::of_wait(kind, d.awaits_recipients),
         reason,
         is_due: next == NextAttempt::Now,
         next_attempt: Time::from_ms(next_ms).relative(),

@@ -136,7 +136,7 @@ fn row(m: &v1::QueuedMessage, domain: &str) -> Row {
         recipient: with_unicode(&shown.mailbox),
         others: others(pending.len()),
         accepted: Time::from_ms(m.accepted_at_ms).relative(),
-        badge: Badge::of_reason(shown.reason_kind()),
+        badge: Badge::of_wait(shown.reason_kind(), shown.last_reply.as_ref().is_some_and(v1::Reply::awaits_recipient)),
         reason: without_next_try(&wait_reason(shown), shown.after_next_try()),
         next_attempt: Time::from_ms(if is_deferred { shown.due_at_ms } else { 0 }).relative(),
     }
