@@ -107,6 +107,8 @@ COST_PACKAGES := valgrind nsd python3-dkim
 TEST_PACKAGES += $(COST_PACKAGES)
 # The test of the image reads it with skopeo.
 TEST_PACKAGES += skopeo
+# promtool, which tests the chart's alerts.
+TEST_PACKAGES += prometheus
 
 # The sites of tests/interop/postfix that `make test-full` leaves out.
 SITE_PACKAGES := postfix-ldap postfix-lmdb postfix-cdb opendmarc spamd python3-milter

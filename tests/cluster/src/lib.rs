@@ -15,6 +15,7 @@
 //! Entry points: [`cluster::Cluster::builder`], [`sink::Sink::start`], [`load::run`],
 //! [`ledger::Ledger::judge`].
 
+pub mod alerts;
 pub mod api;
 pub mod awake;
 pub mod capture;

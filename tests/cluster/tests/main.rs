@@ -30,6 +30,7 @@ mod limits;
 mod mail_flows;
 mod make_run;
 mod msmtp;
+mod notices;
 mod one_port;
 mod partial_failures;
 mod partners;

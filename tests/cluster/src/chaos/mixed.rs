@@ -63,6 +63,12 @@ pub struct Plan {
     pub only: Vec<String>,
 }
 
+/// Returns the names of all kinds of fault.
+#[must_use]
+pub fn fault_names() -> Vec<String> {
+    Fault::ALL.iter().map(|fault| format!("{fault:?}")).collect()
+}
+
 /// A kind of fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fault {

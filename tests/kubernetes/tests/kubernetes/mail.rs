@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use sealane_kubernetes_tests::mail::{self, Admin, NAMESPACE, PATH, POLICIES, Rotation, pem_body, secret_value};
 use sealane_kubernetes_tests::manifests::{condition, text};
 use sealane_kubernetes_tests::{Cluster, Kubelet, Scope};
+use sealane_tests::alerts::{self, Scrape};
 use sealane_tests::ledger::Ledger;
 use sealane_tests::load::{self, Load};
 use sealane_tests::sink::Sink;
@@ -68,6 +69,29 @@ async fn known_as(cluster: &Cluster, id: &str, degraded: &str) -> Result<()> {
         Ok(())
     })
     .await
+}
+
+/// Checks that each alert of the operator fires for another value of a series that the operator has given.
+async fn operator_alerts(kubelet: &Kubelet) -> Result<()> {
+    let mut healthy = Scrape::default();
+    for pod in kubelet.running(NAMESPACE).await.iter().filter(|pod| pod.contains("operator")) {
+        healthy.read(pod, kubelet.directory().pod(NAMESPACE, pod, 9090)?).await;
+    }
+    // This cluster makes no backups, and no pass need have failed.
+    let healthy = healthy.also("Available", "BackupSucceeded").also("settled", "failed").with(&["\"failed"], 0.0)?;
+    let rows = [
+        ("SealaneNotAvailable", "\"Available", 0.0),
+        ("SealaneQuorumNotHealthy", "QuorumHealthy", 0.0),
+        ("SealaneDegraded", "Degraded", 1.0),
+        ("SealaneCertificatesNotReady", "CertificatesReady", 0.0),
+        ("SealaneBackupFailed", "BackupSucceeded", 0.0),
+        ("SealanePolicyNotSynced", "PolicySynced", 0.0),
+        ("SealaneNoOperator", "sealane_operator_leader", 0.0),
+        ("SealaneOperatorFails", "\"failed", 2.0),
+    ];
+    ensure!(alerts::names(|group| ["sealane-clusters", "sealane-operator"].contains(&group)) == rows.map(|row| row.0));
+    rows.iter()
+        .try_for_each(|(alert, series, value)| healthy.expect(&healthy.with(&[series], *value)?, 30, Some(alert)))
 }
 
 async fn policies(cluster: &Cluster, admin: &Admin) -> Result<()> {
@@ -185,6 +209,7 @@ async fn an_installed_relay_takes_mail_and_follows_its_policies() -> Result<()> 
     verdict.holds()?;
     ensure!(verdict.accepted == 60, "{verdict}");
 
+    operator_alerts(&kubelet).await?;
     certificates(&cluster, &kubelet, &sink).await?;
 
     let printed_text = cluster.helm(&["test", mail::NAME, "--namespace", NAMESPACE, "--timeout", "3m"]).await?;
