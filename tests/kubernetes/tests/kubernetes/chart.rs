@@ -221,6 +221,7 @@ fn monitoring() -> [Value; 2] {
     let duration = "^(0|(([0-9]+)y)?(([0-9]+)w)?(([0-9]+)d)?(([0-9]+)h)?(([0-9]+)m)?(([0-9]+)s)?(([0-9]+)ms)?)$";
     let rule = json!({ "type": "object", "required": ["expr"], "properties": {
         "alert": text,
+        "record": text,
         "expr": { "anyOf": [{ "type": "integer" }, { "type": "string" }], "x-kubernetes-int-or-string": true },
         "for": { "type": "string", "minLength": 1, "pattern": duration },
         "labels": texts,
