@@ -147,14 +147,11 @@ pub(super) async fn examine(args: &CheckArgs, connection: &Connection, all: &mut
             relay.client_certificate.iter().map(|files| certificates::expiry("client certificate", &files.certificate));
         all.extend(local(runbook::CERTIFICATE, client));
     }
-    if let Some(console) =
-        configured::<local_config::ConsoleConfig>(&args.relay_node.with_file_name("console.yaml"), all)
-    {
-        all.extend(local(runbook::IDENTITY, certificates::identity("console", &console.identity)));
-        all.extend(local(
-            runbook::CERTIFICATE,
-            [certificates::expiry("certificate of console", &console.certificate.certificate)],
-        ));
+    if let Ok(console) = local_config::read(&args.relay_node.with_file_name("console.yaml")) {
+        let local_config::ConsoleConfig { certificate, identity } = console;
+        let identity = certificates::expiry("identity of console", &identity.certificate);
+        let certificate = certificates::expiry("certificate of console", &certificate.certificate);
+        all.extend(local(runbook::CERTIFICATE, [identity.under(runbook::IDENTITY), certificate]));
     }
     all.extend(local(runbook::SPOOL, spool::check().await));
     if args.relay_node.as_os_str() == setup::RELAY_CONFIG && relay.is_some() && !setup::notices::is_installed() {

@@ -1,5 +1,5 @@
 //! Checks this machine's certificates: their keys, names, issuers and expiry.
-use super::{Finding, advise, fail, ok, warn};
+use super::{Finding, Severity, advise, fail, ok, warn};
 use crate::{local_config::Certificates, output::now_ms, x509};
 use rustls::{
     RootCertStore,
@@ -52,14 +52,17 @@ pub(super) fn identity(process: &str, files: &IdentityConfig) -> Vec<Finding> {
     })]
 }
 
-/// Checks the validity period of a certificate that its process loads again when the file changes.
+/// Checks the validity period of a certificate without which most mail still flows, so that it is at most a warning.
 pub(super) fn expiry(subject: &str, certificate: &Path) -> Finding {
     let read = || {
         let chain = PemFile::read(certificate)?.certificates()?;
         x509::info(chain.first().ok_or_else(|| anyhow::anyhow!("no certificate"))?)
     };
     match read() {
-        Ok(info) => check_validity(subject, &info, now(), &format!("renew {}", certificate.display())),
+        Ok(info) => {
+            let finding = check_validity(subject, &info, now(), &format!("renew {}", certificate.display()));
+            Finding { severity: finding.severity.min(Severity::Warn), ..finding }
+        }
         Err(e) => warn(subject, format!("{e:#}"), "run this as root, or correct the configuration"),
     }
 }
@@ -120,7 +123,6 @@ pub(super) fn public(certificates: &Certificates, hostname: &str) -> Vec<Finding
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
-    use crate::commands::operate::doctor::Severity;
     use crate::local_config::CertificateFiles;
 
     const DAY: i64 = DAY_SECONDS.cast_signed();
