@@ -48,6 +48,10 @@ fn is_our_concern(policy: &PolicySnapshot, destination: &str, cause: Cause) -> b
     if rule.is_none() && policy.destination(domain).is_mx_only() {
         return matches!(cause, Local | Blocked | Reputation | ReverseDns | SenderAuthentication);
     }
+    // No probe shows that the route of a Flow rule has no address.
+    if rule.is_some() && cause == Dns {
+        return true;
+    }
     // A smart host passes these on from the recipient's domain.
     !matches!(cause, UnknownRecipient | MailboxFull | MailboxDisabled | UnknownDomain | Dns | Greylisted)
 }

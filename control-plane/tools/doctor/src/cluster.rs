@@ -109,7 +109,6 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
     if let Some(policy) = &policy {
         let renew = |what: String| warn("policy", &what, "renew it in the policy").about(what);
         all.extend(under(runbook::POLICY_EXPIRY, expiring(&policy.documents).into_iter().map(renew)));
-        all.extend(next_hops::check(&observations, now_ms()));
         all.extend(Box::pin(certified::check(cluster, policy)).await);
         all.extend(under(runbook::WEBHOOK, Box::pin(webhooks::check(cluster, policy)).await));
         all.extend(Box::pin(suppression::check(cluster, policy)).await);
@@ -128,6 +127,7 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
     appendix.extend(under(runbook::RELAY, stale_policy::check(&revisions, &relays)));
     appendix.extend(under(runbook::HELD, expiry));
     appendix.extend(moved);
+    appendix.extend(next_hops::check(&observations, now_ms()));
     appendix.extend(under(runbook::CLIENT_IDENTITY, identities::check_clients(&observations, now_ms())));
     appendix.extend(under(runbook::BACKUP, backups::check(&observations, snapshot.notices(), now_ms())));
     appendix.extend(under(runbook::BOUNCE_SURGE, surges));

@@ -22,7 +22,9 @@ pub(super) fn check(observations: &v1::Observations, now_ms: u64) -> Vec<Finding
 
 fn finding(name: &str, route: &v1::RouteObservation, now_ms: u64) -> Option<Finding> {
     let document = printable(&route.document);
-    let place = printable(name.rsplit_once(' ').map_or(name, |(place, _)| place));
+    let place = name.rsplit_once(' ').map_or(name, |(place, _)| place);
+    // The user name of a login is no part of a notice.
+    let place = printable(place.rsplit('@').next().unwrap_or(place));
     let tried = format!("{} at {}", printable(&route.relay), date(route.tried_ms));
     // The quotes show where the server's words end, so that they cannot pose as our advice.
     let failure = format!("tried by {tried}: {:?}", printable(&route.failure));

@@ -59,7 +59,12 @@ impl Run<'_> {
         let entries = &mut ledger.entries;
         for entry in entries.iter_mut().filter(|entry| entry.gone_since_ms == 0 && is_complete) {
             let is_abandoned = self.now_ms.abs_diff(entry.last_seen_ms) >= ABANDONED_AFTER * self.grace_ms;
-            if (entry.machine == self.machine || is_abandoned) && seen.iter().all(|seen| seen.key != entry.key) {
+            let is_seen = |key: &str| seen.iter().any(|seen| seen.key == key);
+            if is_seen(&sightings::key_of_many(entry)) {
+                // It may be one of those many, so it ends with them.
+                self.machine.clone_into(&mut entry.machine);
+                entry.last_seen_ms = self.now_ms;
+            } else if (entry.machine == self.machine || is_abandoned) && !is_seen(&entry.key) {
                 entry.gone_since_ms = self.now_ms;
             }
         }

@@ -3,7 +3,7 @@
 //! These checks only warn. Scripts rely on the exit code, and an installation may have good reasons
 //! to publish other records than ours.
 use super::{
-    Finding,
+    Concern, Finding, advise,
     comparison::{Comparison, Verdict, compare_all, is_optional},
     ok, warn,
 };
@@ -42,11 +42,11 @@ fn finding(comparison: &Comparison) -> Finding {
         _ => "address",
     };
     let publish = format!("publish: {record}");
-    match (&comparison.verdict, record.purpose) {
-        (Verdict::LookupFailed(e), _) => warn(subject, e, "check the name servers of this zone"),
+    let finding = match (&comparison.verdict, record.purpose) {
+        (Verdict::LookupFailed(e), _) => return advise(subject, e, "check the name servers of this zone"),
         (Verdict::Published | Verdict::Undecided, _) => ok(subject, format!("the {what} record is published")),
         (Verdict::Missing, purpose) if is_optional(purpose) => {
-            ok(subject, format!("has no {what} record, which is optional"))
+            return ok(subject, format!("has no {what} record, which is optional"));
         }
         (Verdict::Missing, _) => warn(subject, format!("has no {what} record"), publish),
         (Verdict::Differs, Purpose::Dane) => {
@@ -58,7 +58,8 @@ fn finding(comparison: &Comparison) -> Finding {
             let text = format!("the {what} record is out of date, or there are several");
             warn(subject, text, publish)
         }
-    }
+    };
+    finding.with_concern(Concern::FaultIfLost)
 }
 
 /// Warns about MTA-STS policies that permit none of the relays.

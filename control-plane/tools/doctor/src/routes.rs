@@ -2,7 +2,7 @@
 //! cause that is the site's concern.
 //!
 //! The findings are warnings, because the mail is safe in the queue and is retried.
-use super::{Finding, advise, messages_are, runbook, warn};
+use super::{Concern, Finding, advise, messages_are, runbook, warn};
 use sealane_admin_client::text::date;
 use sealane_cluster_admin::{Cluster, merge_failing_routes};
 use sealane_types::sanitize;
@@ -28,13 +28,20 @@ fn evaluate(replies: Vec<v1::ListFailingRoutesReply>, groups: &[v1::GroupStatus]
         routes: reply.overdue.clone(),
         ..reply.clone()
     };
-    let (mut overdue, _) = merge_failing_routes(replies.iter().map(of_overdue).collect());
+    let (overdue, _) = merge_failing_routes(replies.iter().map(of_overdue).collect());
     let (routes, examined) = merge_failing_routes(replies);
-    overdue.retain(|overdue| routes.iter().all(|route| route.document != overdue.document));
-    let mut findings: Vec<Finding> = routes.iter().map(finding).chain(overdue.iter().map(overdue_finding)).collect();
+    // The route has a finding of its own, and the queued mail may be only the notice of that.
+    let with_concern = |route: &v1::FailingRoute| {
+        let is_overdue = overdue.iter().any(|overdue| overdue.document == route.document);
+        finding(route).with_concern(if is_overdue { Concern::Fault } else { Concern::Advice })
+    };
+    let others = overdue.iter().filter(|overdue| routes.iter().all(|route| route.document != overdue.document));
+    let mut findings: Vec<Finding> = routes.iter().map(with_concern).chain(others.map(overdue_finding)).collect();
     if findings.len() > MAX_LISTED_ROUTES {
+        findings.sort_by_key(|finding| finding.concern == Concern::Advice);
+        let concern = findings[MAX_LISTED_ROUTES].concern;
         findings.truncate(MAX_LISTED_ROUTES);
-        findings.push(warn(SUBJECT, "more routes are failing", SUMMARY));
+        findings.push(warn(SUBJECT, "more routes are failing", SUMMARY).with_concern(concern));
     }
     // A shard without a quorum has a finding of its own.
     let missing: Vec<String> = groups
@@ -151,7 +158,7 @@ mod tests {
         let help = "correct route.login in Destination/* with sealane policy apply; \
                     then: sealane queue retry --all";
         let findings = evaluate(vec![first.clone(), second, first], &[]);
-        assert_eq!(findings, [warn(SUBJECT, text, help).about("Destination/*").under(runbook::ROUTE)]);
+        assert_eq!(findings, [advise(SUBJECT, text, help).about("Destination/*").under(runbook::ROUTE)]);
     }
 
     #[test]

@@ -15,10 +15,9 @@ mod sources;
 mod tests;
 
 use super::{
-    Finding,
+    Finding, advise,
     dns::resolver,
     look_ups::{DEADLINE, run_until},
-    warn,
 };
 use addresses::Addresses;
 use domain::SendingDomain;
@@ -53,7 +52,7 @@ pub async fn check(
     relays: &[v1::RelayReport],
     policy: &v1::PolicySet,
 ) -> Vec<Finding> {
-    let not_checked = |cause: String, help: &str| warn(SUBJECT, format!("not checked: {cause}"), help);
+    let not_checked = |cause: String, help: &str| advise(SUBJECT, format!("not checked: {cause}"), help);
     let resolver = match resolver(name_server) {
         // Many machines map their own name to a loopback address there, which no receiver sees.
         Ok(resolver) => resolver.without_hosts_file(),

@@ -41,7 +41,7 @@ pub(super) const OF_SERVICES: &[Way] = &[
 ];
 
 pub(super) const OF_TIME: &[Way] = &[
-    way(BackupFails, "the latest has failed", "SealaneBackupOverdue", ""),
+    way(BackupFails, "the latest run has failed", "SealaneBackupOverdue", ""),
     way(BackupMissing, "there is none from the last", "SealaneBackupOverdue", ""),
     way(ClientIdentityEnds, "identity of backup/nightly", "SealaneClientIdentityExpires", ""),
     way(RelayIdentityEnds, "identity of relay-node-1", "SealaneIdentityExpires", ""),

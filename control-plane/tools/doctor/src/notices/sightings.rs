@@ -2,8 +2,9 @@
 use crate::{Concern, Finding, Severity};
 use sealane_types::sanitize;
 use sealane_wire::v1::LedgerEntry;
+use std::collections::BTreeMap;
 
-/// Maximum number of entries with one subject. Further findings share one.
+/// Maximum number of entries with one subject. If it has more findings, all of them share one entry.
 const MAX_INSTANCES: usize = 8;
 /// Maximum number of checks that are remembered as passed.
 const MAX_ONCE_OK: usize = 10_000;
@@ -19,7 +20,7 @@ pub fn sightings(findings: &[Finding], machine: &str, once_ok: &mut Vec<String>)
         let subject =
             if finding.is_local { format!("machine {machine}: {}", finding.subject) } else { finding.subject.clone() };
         let subject = clean(&subject, MAX_KEY_BYTES / 2);
-        let mut own_key = key(&subject, &finding.instance);
+        let own_key = key(&subject, &finding.instance);
         match (finding.concern, finding.severity, once_ok.binary_search(&own_key)) {
             (Concern::FaultIfLost, Severity::Ok, Err(at)) if once_ok.len() < MAX_ONCE_OK => {
                 once_ok.insert(at, own_key);
@@ -29,10 +30,6 @@ pub fn sightings(findings: &[Finding], machine: &str, once_ok: &mut Vec<String>)
             _ => {}
         }
         let is_confidential = finding.concern == Concern::Confidential;
-        let is_alike = |entry: &&LedgerEntry| entry.subject == subject && entry.is_confidential == is_confidential;
-        if all.iter().filter(is_alike).count() >= MAX_INSTANCES {
-            own_key = key(&subject, if is_confidential { "more in quarantine" } else { "more" });
-        }
         // The reason for a quarantine may quote the decrypted content.
         let text =
             if is_confidential { format!("{} is in quarantine", finding.instance) } else { finding.text.clone() };
@@ -55,7 +52,35 @@ pub fn sightings(findings: &[Finding], machine: &str, once_ok: &mut Vec<String>)
             }),
         }
     }
+    fold(all)
+}
+
+/// Replaces the entries of each subject that has too many with one, which quotes the first.
+fn fold(entries: Vec<LedgerEntry>) -> Vec<LedgerEntry> {
+    let mut by_kind: BTreeMap<String, Vec<&LedgerEntry>> = BTreeMap::new();
+    entries.iter().for_each(|entry| by_kind.entry(key_of_many(entry)).or_default().push(entry));
+    let mut all = Vec::new();
+    for entry in &entries {
+        let key = key_of_many(entry);
+        let alike = &by_kind[&key];
+        if alike.len() <= MAX_INSTANCES {
+            all.push(entry.clone());
+        } else if alike[0].key == entry.key {
+            let text = clean(&format!("at least {} findings, such as: {}", alike.len(), entry.text), MAX_TEXT_BYTES);
+            all.push(LedgerEntry {
+                key,
+                text,
+                is_failure: alike.iter().any(|entry| entry.is_failure),
+                ..entry.clone()
+            });
+        }
+    }
     all
+}
+
+/// Returns the key of the entry that stands for `entry` while its subject has too many.
+pub(super) fn key_of_many(entry: &LedgerEntry) -> String {
+    key(&entry.subject, if entry.is_confidential { "many in quarantine" } else { "many" })
 }
 
 /// Returns a key that needs no quotes in a shell, because a notice offers it in a command.

@@ -52,6 +52,18 @@ fn a_restart_is_no_news_and_a_day_of_flapping_is_a_few() {
 }
 
 #[test]
+fn many_findings_of_a_kind_are_one_and_none_of_them_ends_while_they_last() {
+    let domains = |range: std::ops::Range<u64>| range.map(|n| warn("delivery", "deferred", "").about(n.to_string()));
+    let findings = |minute: u64| match minute {
+        0..30 => domains(0..1).collect(),
+        30..120 => domains(minute..minute + 50).collect(),
+        _ => Vec::new(),
+    };
+    let expected = [(5, vec![News::New]), (35, vec![News::New]), (132, vec![News::Ended; 2])];
+    assert_eq!(Site::default().live(200, findings), expected);
+}
+
+#[test]
 fn a_warning_that_becomes_a_failure_is_told_again() {
     let finding = |minute| vec![if minute < 60 { warn("ca", "soon", "") } else { fail("ca", "expired", "") }];
     assert_eq!(Site::default().live(120, finding), [(5, vec![News::New]), (60, vec![News::New])]);
@@ -115,7 +127,7 @@ fn a_notice_names_nobody_and_a_peers_words_stay_text() {
     let reply =
         format!("=?utf-8?q?x?= <ann@a.example> \"pat doe\"@b.example, bob@c.example\r\u{1b}[2J {}", "x".repeat(2000));
     let findings =
-        Vec::from_iter((0..200).map(|n| warn(&format!("s{}", n % 20), &reply, "").about(format!("{n} $(id)"))));
+        Vec::from_iter((0..200).map(|n| warn(&format!("s{}", n % 40), &reply, "").about(format!("{n} $(id)"))));
     let mut site = Site::default();
     site.run("1", 0, &findings);
     assert_eq!(site.ledger.entries.len(), MAX_ENTRIES);
