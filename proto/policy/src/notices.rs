@@ -57,10 +57,12 @@ impl PolicySnapshot {
     pub fn notice_settings(&self) -> v1::NoticeSettings {
         let (inside, outside): (Vec<_>, Vec<_>) =
             self.notice_recipients().into_iter().partition(|address| self.is_in_served_domain(address));
+        // A further served domain must not change the sender.
+        let sender = inside.first().map(|address| format!("postmaster@{}", domain_of(address)));
         let recipient = |address: String| v1::NoticeRecipient { paths: self.direct_paths(&address), address };
         v1::NoticeSettings {
             document: Some(self.notices.clone()),
-            sender: self.postmaster().unwrap_or_default(),
+            sender: sender.or_else(|| self.postmaster()).unwrap_or_default(),
             inside,
             outside: outside.into_iter().map(recipient).collect(),
         }

@@ -115,7 +115,7 @@ async fn faults_of_links_are_told() -> Result<()> {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_other_cause_of_a_deferral_is_told() -> Result<()> {
     let site = Site::start(Cluster::builder().control_planes(1), GRACE).await?;
-    // A notice lists eight findings of a kind one by one.
+    // A notice lists up to eight findings of a kind one by one.
     for causes in Vec::from_iter(DEFERRALS.split_whitespace()).chunks(7) {
         let documents = causes.iter().map(|cause| {
             let served = domain(&format!("{cause}.example"), site.mailboxes.address());
@@ -184,7 +184,10 @@ async fn three_machines_tell_once_and_an_outside_address_is_told_without_the_clu
     site.until_well().await?;
 
     site.cluster.kill("control-plane-1")?;
-    until_told(&site, &["FAILURE: cluster"], false, async || Ok(())).await?;
+    let configuration = std::fs::read_to_string(site.cluster.layout.config(RELAY))?;
+    std::fs::write(site.cluster.layout.config(RELAY), format!("{configuration}mistyped: true\n"))?;
+    until_told(&site, &["FAILURE: cluster", "mistyped"], false, async || Ok(())).await?;
+    std::fs::write(site.cluster.layout.config(RELAY), configuration)?;
     site.cluster.start("control-plane-1")?;
     until_told(&site, &["cluster, from"], true, async || Ok(())).await?;
     site.cluster.pass()

@@ -153,7 +153,8 @@ pub(super) async fn examine(args: &CheckArgs, connection: &Connection, all: &mut
         let certificate = certificates::expiry("certificate of console", &certificate.certificate);
         all.extend(local(runbook::CERTIFICATE, [identity.under(runbook::IDENTITY), certificate]));
     }
-    all.extend(local(runbook::SPOOL, spool::check().await));
+    let settings = report.notices.as_ref().and_then(|settings| settings.document.clone()).unwrap_or_default();
+    all.extend(local(runbook::SPOOL, spool::check(settings.effective_grace_ms()).await));
     if args.relay_node.as_os_str() == setup::RELAY_CONFIG && relay.is_some() && !setup::notices::is_installed() {
         all.extend([advise("notices", "this machine tells nobody when mail stops", "sealane notices install")]);
     }

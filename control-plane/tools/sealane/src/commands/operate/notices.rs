@@ -45,7 +45,8 @@ pub(crate) enum NoticesCommand {
     Install(setup::notices::InstallArgs),
     /// Send a test notice to each address, and show whether it has been accepted.
     ///
-    /// An outside address gets two: one through the cluster, and one directly from this machine.
+    /// An outside address gets two: one through the cluster, and one directly from this machine. Unless there is a
+    /// fault, it calls the URL too.
     Test {
         /// Configuration of this machine's relay node, which the direct notice needs.
         #[arg(long, value_name = "FILE", default_value = RELAY_CONFIG)]
@@ -187,7 +188,8 @@ async fn test(connection: &Connection, relay_node: &Path, output: Output) -> any
         outbox.post(&mut notice).await?;
         match outbox.wait(&notice, tokio::time::Instant::now() + TEST_TIMEOUT).await {
             Progress::Done => Ok(()),
-            _ => bail!("it has not been delivered: sealane message show {}", notice.id),
+            Progress::Bounced => bail!("it has bounced. For the reply: sealane message show {}", notice.id),
+            _ => bail!("it is still queued. For the reason: sealane message show {}", notice.id),
         }
     };
     let mut results = Vec::new();
@@ -200,6 +202,12 @@ async fn test(connection: &Connection, relay_node: &Path, output: Output) -> any
                 outbox.deliver_directly(&write(address, "directly from a machine")).await,
             ));
         }
+    }
+    // During a fault, a call would tell the monitor that all is well.
+    let is_well = ledger(&cluster).await?.0.entries.iter().all(|entry| entry.gone_since_ms > 0);
+    let url = "pingUrl".to_owned();
+    if let Some(document) = settings.document.as_ref().filter(|document| !document.ping_url.is_empty() && is_well) {
+        results.push((&url, "call", ping::call(document).await));
     }
     let failure = |result: &anyhow::Result<()>| result.as_ref().err().map(|e| format!("{e:#}"));
     let rows = results.iter().map(|(to, way, result)| json!({ "to": to, "way": way, "failure": failure(result) }));

@@ -72,7 +72,7 @@ pub(crate) struct SetupArgs {
     #[arg(long, value_name = "NAME", default_value = "app")]
     submitter: String,
     /// An address that is told when mail stops; may be given several times. Name one outside your domains too.
-    /// Default: the postmaster.
+    /// Default: the postmaster of the first domain.
     #[arg(long, value_name = "ADDRESS", value_delimiter = ',', conflicts_with = "restore")]
     notify: Vec<String>,
     /// Start with this policy file, instead of writing a first one. No mail is accepted before it is
@@ -153,7 +153,6 @@ impl InstallTarget {
         if !packaged("usr/lib/systemd/system/sealane-control-plane.service") {
             parts.extend(plan::units(plan::UNITS, &self.programs(programs)?));
         }
-        parts.extend(notices::units(self, programs)?);
         if !self.is_live {
             parts.extend(plan::accounts(machine));
         }
@@ -268,7 +267,6 @@ fn bootstrap_files(
     parts.push(issued(format!("/etc/sealane/{control}"), Owner::Control, subject));
     let subject = plan::subject(&relay, Role::Relay);
     parts.push(issued(format!("/etc/sealane/{relay}"), Owner::Relay, subject));
-    parts.push(notices::issued(&site.root, &machine.name));
     parts.extend(match (&args.certificate, &machine.acme) {
         (Some(certificate), _) => {
             let pair = public_pair(certificate, key, &machine.hostname)?;
@@ -283,7 +281,6 @@ fn bootstrap_files(
         let first = || policy.clone().part(random_text(PASSWORD_LEN));
         parts.extend(args.policy.is_none().then(first));
         parts.push(providers::file());
-        parts.push(notices::policy_file(&args.notify)?);
     }
     parts.push(plan::context(machine));
     parts.extend(site.system_parts(machine, args.programs.as_deref())?);
@@ -292,6 +289,13 @@ fn bootstrap_files(
     }
     if args.msmtp {
         parts.extend(msmtp::files(&machine.hostname, &policy.domains));
+    }
+    // Scripts may rely on the positions of the other files in the output.
+    parts.push(notices::issued(&site.root, &machine.name));
+    parts.extend(notices::units(site, args.programs.as_deref())?);
+    if !args.restore.is_given() {
+        let postmaster = Vec::from_iter(policy.domains.first().map(|domain| format!("postmaster@{domain}")));
+        parts.push(notices::policy_file(if args.notify.is_empty() { &postmaster } else { &args.notify })?);
     }
     Ok(parts)
 }

@@ -6,14 +6,13 @@ use sealane_sendmail::{SpoolState, Spooled};
 use sealane_types::sanitize;
 
 const SUBJECT: &str = "spool";
-/// How long a message may wait without a warning, in milliseconds. That covers the restart of a relay node.
-const MAX_WAIT_MS: u64 = 10 * 60 * 1000;
 /// Maximum length of a relay's reply in a finding, in bytes.
 const MAX_REASON_BYTES: usize = 400;
 
-pub(super) async fn check() -> Vec<Finding> {
+/// A message may wait for `grace_ms`, which covers the restart of a relay node.
+pub(super) async fn check(grace_ms: u64) -> Vec<Finding> {
     match sealane_sendmail::spooled().await {
-        Ok(messages) => evaluate(&messages, now_ms()),
+        Ok(messages) => evaluate(&messages, grace_ms, now_ms()),
         Err(cause) => {
             let help = "cron and other programs cannot send mail. Read: journalctl -u sealane-sendmail -n 50";
             vec![warn(SUBJECT, cause, help)]
@@ -22,8 +21,8 @@ pub(super) async fn check() -> Vec<Finding> {
 }
 
 /// Returns one finding for each state in which mail is stuck. `messages` are the oldest first.
-fn evaluate(messages: &[Spooled], now_ms: u64) -> Vec<Finding> {
-    let is_stuck = |m: &&Spooled| m.state != SpoolState::Waiting || m.arrived_ms + MAX_WAIT_MS <= now_ms;
+fn evaluate(messages: &[Spooled], grace_ms: u64, now_ms: u64) -> Vec<Finding> {
+    let is_stuck = |m: &&Spooled| m.state != SpoolState::Waiting || m.arrived_ms + grace_ms <= now_ms;
     let finding = |state| {
         let mut stuck = messages.iter().filter(|m| m.state == state).filter(is_stuck);
         let oldest = stuck.next()?;
@@ -54,6 +53,8 @@ fn evaluate(messages: &[Spooled], now_ms: u64) -> Vec<Finding> {
 mod tests {
     use super::*;
 
+    const GRACE_MS: u64 = 600_000;
+
     #[test]
     fn deferred_mail_is_a_finding_after_ten_minutes_and_refused_mail_at_once() {
         let message =
@@ -63,10 +64,11 @@ mod tests {
             message("b", SpoolState::Waiting, 60_000),
             message("c", SpoolState::Refused, 120_000),
         ];
-        let texts = |now_ms| evaluate(&all, now_ms).into_iter().map(|finding| finding.text).collect::<Vec<_>>();
+        let texts =
+            |now_ms| evaluate(&all, GRACE_MS, now_ms).into_iter().map(|finding| finding.text).collect::<Vec<_>>();
         let refused = "1 message is kept as refused, the oldest since 1970-01-01T00:02:00Z\nc: \"no????? x\"";
-        assert_eq!(texts(MAX_WAIT_MS - 1), [refused]);
+        assert_eq!(texts(GRACE_MS - 1), [refused]);
         let deferred = "2 messages are deferred, the oldest since 1970-01-01T00:00:00Z\na: \"no????? x\"";
-        assert_eq!(texts(MAX_WAIT_MS + 60_000), [deferred, refused]);
+        assert_eq!(texts(GRACE_MS + 60_000), [deferred, refused]);
     }
 }

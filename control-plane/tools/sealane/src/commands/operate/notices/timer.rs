@@ -4,14 +4,17 @@
 use super::{outbox::Outbox, ping, update, with_defaults};
 use crate::{
     Connection, Output,
-    commands::operate::doctor::{CheckArgs, Report, examine},
+    commands::{
+        operate::doctor::{CheckArgs, Report, configuration, examine},
+        start::setup::machine,
+    },
     output::{now_ms, print},
 };
 use anyhow::{Context, anyhow, ensure};
 use clap::Args;
 use prost::Message;
 use sealane_doctor::{
-    Severity,
+    Finding, Severity,
     notices::{Audience, Run, compose, sightings},
     runbook,
 };
@@ -45,19 +48,20 @@ pub(super) async fn run(args: &RunArgs, given: &Connection, output: Output) -> a
     state.settings = examination.notices.or(state.settings);
     let settings = state.settings.clone().unwrap_or_default();
     let cluster = connection.cluster().await.ok();
-    let outbox = Outbox { cluster: cluster.as_ref(), settings: &settings, relay_node: &args.checks.relay_node };
+    let relay_node = usable_configuration(&args.checks.relay_node, &args.state, report.findings());
+    let outbox = Outbox { cluster: cluster.as_ref(), settings: &settings, relay_node: &relay_node };
     report.extend(sealane_doctor::local(runbook::NOTICES, outbox.review(&mut state.unsent).await));
 
     if let Ok(identity) = connection.identity() {
         state.machine = identity.workload().name.trim_start_matches(DOCTOR_PREFIX).to_owned();
     }
-    let machine = state.machine.clone();
-    let run = Run { machine: &machine, now_ms: now_ms(), grace_ms: outbox.grace_ms() };
-    let seen = sightings(report.findings(), &machine, &mut state.once_ok);
+    let name = state.machine.clone();
+    let run = Run { machine: &name, now_ms: now_ms(), grace_ms: outbox.grace_ms() };
+    let seen = sightings(report.findings(), &name, &mut state.once_ok);
     let queued_before = state.unsent.len();
     failures.extend(enter(&mut state, run, &seen, examination.is_complete, &outbox).await.err());
     let written = state.unsent.len() - queued_before;
-    drop(save(&file, &state));
+    drop(save(&file, &state.encode_to_vec()));
 
     let ledger = state.ledger.clone().unwrap_or_default();
     let faults = run.faults(&ledger);
@@ -67,7 +71,7 @@ pub(super) async fn run(args: &RunArgs, given: &Connection, output: Output) -> a
         is_called = ping::call(document).await.map_err(|e| failures.push(e)).is_ok();
     }
     failures.extend(outbox.send(&mut state.unsent).await);
-    failures.extend(save(&file, &state).with_context(|| format!("writing {}", file.display())).err());
+    failures.extend(save(&file, &state.encode_to_vec()).with_context(|| format!("writing {}", file.display())).err());
     if state.settings.is_some() && outbox.addresses().is_empty() && document.is_none() && !faults.is_empty() {
         failures.push(anyhow!("nobody gets notices: name addresses in `to` of the document Notices/site"));
     }
@@ -132,6 +136,23 @@ async fn enter(
     result
 }
 
+/// Returns the relay's configuration for direct notices. It keeps a copy of a valid one, because a mistake in that
+/// file may be what has stopped the relay.
+fn usable_configuration(original: &Path, folder: &Path, findings: &[Finding]) -> PathBuf {
+    let copy = folder.join("relay-node.yaml");
+    if findings.iter().any(|finding| finding.subject == "configuration") {
+        return if copy.exists() { copy } else { original.to_owned() };
+    }
+    if let Ok(text) = fs::read(original) {
+        let (_, account) = configuration::RELAY_NODE;
+        let owner = machine::account(Path::new("/"), account)
+            .filter(|_| machine::is_root() && original.starts_with("/etc/sealane"));
+        // The relay's program then runs under that account. Without a copy, only this fallback is missing.
+        drop(save(&copy, &text).and_then(|()| std::os::unix::fs::chown(&copy, owner.map(|(user, _)| user), None)));
+    }
+    original.to_owned()
+}
+
 /// Waits until no other run uses `folder`, which is created if necessary.
 fn lock(folder: &Path) -> anyhow::Result<File> {
     let locked =
@@ -139,11 +160,11 @@ fn lock(folder: &Path) -> anyhow::Result<File> {
     locked.with_context(|| folder.display().to_string())
 }
 
-/// Replaces the file atomically. Only its owner may read it, because it has the URL.
-fn save(file: &Path, state: &v1::NoticeState) -> std::io::Result<()> {
+/// Replaces a file atomically, with one that only its owner may read.
+fn save(file: &Path, content: &[u8]) -> std::io::Result<()> {
     let temporary = file.with_extension("new");
     let mut out = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-    out.write_all(&state.encode_to_vec())?;
+    out.write_all(content)?;
     out.sync_all()?;
     fs::rename(&temporary, file)
 }

@@ -77,7 +77,6 @@ fn parts(
         plan::given(&control, Owner::Control, &invitation.control_plane),
         plan::given(&relay, Owner::Relay, &invitation.relay_node),
     ];
-    parts.extend(invitation.doctor.as_ref().map(notices::given));
     parts.extend(match (&invitation.acme, &invitation.public) {
         (Some(acme), _) => acme.ca_file(),
         (None, Some(pair)) => Some(plan::given(plan::PUBLIC, Owner::Relay, pair)),
@@ -86,6 +85,8 @@ fn parts(
     parts.extend(machine.encrypts.then(|| volume_key::part(&site.root)));
     parts.extend(machine.configurations());
     parts.extend(site.system_parts(machine, programs)?);
+    parts.extend(invitation.doctor.as_ref().map(notices::given));
+    parts.extend(notices::units(site, programs)?);
     Ok(parts)
 }
 

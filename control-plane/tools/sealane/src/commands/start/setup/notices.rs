@@ -50,7 +50,7 @@ pub(crate) struct InstallArgs {
     #[arg(long, value_name = "ADDRESS", value_delimiter = ',', conflicts_with_all = ["identity", "machine", "root"])]
     to: Vec<String>,
     /// Install nothing, and print the identity for another machine: 2 for that of control-plane-2. It has a private key.
-    #[arg(long = "for", value_name = "NAME", conflicts_with = "identity")]
+    #[arg(long = "for", value_name = "NAME", conflicts_with_all = ["identity", "root"])]
     machine: Option<String>,
     /// Write the files below this directory and start nothing, for building an image.
     #[arg(long, value_name = "DIR")]
@@ -92,10 +92,10 @@ pub(super) fn units(site: &InstallTarget, programs: Option<&Path>) -> anyhow::Re
 
 /// Returns the Notices document of a new site. Fails if an address is invalid.
 fn document(to: &[String]) -> anyhow::Result<(String, Vec<v1::Document>)> {
-    let to = if to.is_empty() { "# to: [it@example.org]".to_owned() } else { format!("to: {}", list(to)) };
+    let to = if to.is_empty() { String::new() } else { format!("to: {}", list(to)) };
     let text = format!(
-        "# Written by sealane. After a change: sealane policy apply -f {POLICY}\nkind: Notices\nname: site\n\
-         # Who is told when mail stops. Default: the postmaster. Name an address outside your domains too.\n{to}\n\
+        "# Written by sealane setup. It is applied only once: make changes with sealane policy edit.\nkind: Notices\nname: site\n\
+         # Who is told when mail stops. Name an address outside your domains too.\n{to}\n\
          # A monitor such as healthchecks.io, which alerts you when the calls stop.\n# pingUrl: https://hc-ping.com/UUID\n\
          # Hold a bounce to one of your own senders if it cannot be delivered.\nkeepBounces: true\n"
     );
@@ -129,10 +129,11 @@ pub(super) async fn apply(to: &[String]) -> anyhow::Result<()> {
 
 /// Returns the identity in `file`, if this machine's CA has issued it for a timer.
 fn read_identity(file: &Path, files: &Files) -> anyhow::Result<CertificateAndKey> {
+    ensure!(file.exists() || !file.to_string_lossy().contains('@'), "write --to before an address");
     let bytes = input::read(file, MAX_IDENTITY_BYTES)?;
     let wrong = || format!("{}: this is not the output of sealane notices install --for", file.display());
     let pair: CertificateAndKey = serde_json::from_str(&sealane_yaml::text(&bytes)?).with_context(wrong)?;
-    let ca = std::fs::read_to_string(files.real(CA)).context(CA)?;
+    let ca = std::fs::read_to_string(files.real(CA)).with_context(|| files.real(CA).display().to_string())?;
     let identity = Identity::from_pem(&pair.certificate, &pair.key, &ca).context("is it from another cluster?")?;
     ensure!(identity.workload().name.starts_with(DOCTOR_PREFIX), wrong());
     Ok(pair)
@@ -148,7 +149,11 @@ pub(crate) async fn install(args: InstallArgs, output: Output) -> anyhow::Result
         )
     };
     if let Some(machine) = &args.machine {
-        say!("{}", serde_json::to_string(&authority()?.issue(&subject(machine))?)?);
+        let authority = authority()?;
+        let members = own_cluster::connection().members().await?;
+        let is_member = members.iter().any(|node| subject(&node.name).name == subject(machine).name);
+        ensure!(is_member, "--for {machine:?}: there is no node control-plane-{machine}: sealane node list");
+        say!("{}", serde_json::to_string(&authority.issue(&subject(machine))?)?);
         return Ok(());
     }
     let mut parts = units(&site, None)?;
@@ -173,7 +178,8 @@ pub(crate) async fn install(args: InstallArgs, output: Output) -> anyhow::Result
         } else {
             "Enable sealane-doctor.timer, or let cron run `sealane notices run` as root every five minutes."
         };
-        format!("{}\n{next}\nTo see whether notices arrive: sealane notices test", files_text(&outcomes, false))
+        let to = if args.to.is_empty() { String::new() } else { format!("Notices now go to {}. ", args.to.join(", ")) };
+        format!("{}\n{to}{next}\nTo see whether notices arrive: sealane notices test", files_text(&outcomes, false))
     });
     Ok(())
 }
