@@ -20,7 +20,7 @@
 //!   mark file detects lost data (P14); it is written after syncs, and itself synced every second.
 //! - A volume is judged before it is recovered, so a start that refuses it changes no file.
 //! - RocksDB does not notice a truncated MANIFEST, so the store checks its length and checksum.
-//! - All data is read periodically to find latent damage ([`Scrub`]).
+//! - All data is read from the disk periodically, to find latent damage ([`Scrub`]).
 //! - Damage found by a read ends the process, and the volume is refused from then on.
 //! - A read that fails with an I/O error also ends the process, but the node may restart.
 //! - With a key, every value is sealed before it reaches the WAL, RocksDB or a staged snapshot.

@@ -4,14 +4,16 @@
 //! tables, or a whole column family, would be gone, although the write-ahead log that they came
 //! from is already deleted. The high-water mark therefore records the durable length of the
 //! MANIFEST and its checksum, and that prefix must be present at the next start.
+pub(crate) mod checksums;
+
 use crate::{
     crc::crc32c_append,
     error::StoreError,
-    files::{Files, OpenMode, VolumeFile},
+    files::{Cursor, Files, OpenMode, VolumeFile},
     layout::FieldReader,
 };
 use bytes::Bytes;
-use std::io::ErrorKind;
+use std::io::{ErrorKind, Read};
 
 /// Name of the database's directory within the volume.
 pub(crate) const DB_NAME: &str = "db";
@@ -95,6 +97,13 @@ impl ManifestPrefix {
         }
         Ok(self)
     }
+}
+
+/// Returns the checksums of the files that the MANIFEST lists.
+pub(crate) fn read_checksums(files: &dyn Files) -> Result<checksums::Checksums, StoreError> {
+    let mut manifest = Vec::new();
+    Cursor::new(open_current(files)?.1).read_to_end(&mut manifest)?;
+    Ok(checksums::parse(&manifest))
 }
 
 /// Opens the MANIFEST that is in use, and returns it with its number.

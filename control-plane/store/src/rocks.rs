@@ -15,6 +15,7 @@
 mod change;
 mod checkpoint;
 mod database;
+mod file_scrub;
 mod held;
 mod options;
 mod overlay;
@@ -27,6 +28,7 @@ mod tables;
 mod tests;
 mod wal;
 
+pub(crate) use file_scrub::FileScrub;
 pub(crate) use preview::Preview;
 pub(crate) use scratch::{Replayed, Scratch};
 

@@ -4,18 +4,24 @@ use crate::{
     engine::Range,
     error::StoreError,
     layout::{FAMILIES, SM, unframe},
+    rocks::{FileScrub, Rocks},
 };
 use std::sync::Arc;
 
 /// Approximate number of bytes that one step reads.
 const STEP_BYTES: u64 = 1 << 20;
 
-/// One incremental pass over all column families. It reads keys, values and blob files, and
-/// verifies both RocksDB's checksums and ours. No iterator stays open between steps, because it
-/// would keep deleted data on disk.
+/// One incremental pass over the database's files, and then over all its rows. The rows show what
+/// the checksum of a file cannot: damage from before it was written, and in a file of an older
+/// release, which has none. No iterator stays open between steps, because it would keep deleted data
+/// on disk.
 #[derive(Debug)]
 pub struct Scrub {
     core: Arc<Core>,
+    /// `None` for an engine without files of its own.
+    rocks: Option<Arc<Rocks>>,
+    /// `None` before the first step.
+    files: Option<FileScrub>,
     /// Index of the current column family in [`FAMILIES`].
     family: usize,
     /// The key at which the next step starts.
@@ -23,8 +29,8 @@ pub struct Scrub {
 }
 
 impl Scrub {
-    pub(crate) fn new(core: Arc<Core>) -> Self {
-        Self { core, family: 0, from: Vec::new() }
+    pub(crate) fn new(core: Arc<Core>, rocks: Option<Arc<Rocks>>) -> Self {
+        Self { core, rocks, files: None, family: 0, from: Vec::new() }
     }
 
     /// Reads the next part of the database and returns its size in bytes, or `None` when the pass
@@ -34,6 +40,26 @@ impl Scrub {
     /// Returns the damage that was found. As with any other read, the volume is refused from then
     /// on.
     pub fn next_step(&mut self) -> Result<Option<u64>, StoreError> {
+        let read = self.next_file_step();
+        match self.core.check_read(read)? {
+            None => self.next_row_step(),
+            bytes => Ok(bytes),
+        }
+    }
+
+    fn next_file_step(&mut self) -> Result<Option<u64>, StoreError> {
+        let Some(rocks) = &self.rocks else {
+            return Ok(None);
+        };
+        if let Some(files) = &mut self.files {
+            return files.next_step(rocks);
+        }
+        let manifest = self.core.hwm.lock().expect("no panic while held").manifest;
+        self.files = Some(FileScrub::begin(rocks, self.core.files.as_ref(), manifest.unwrap_or_default())?);
+        Ok(Some(0))
+    }
+
+    fn next_row_step(&mut self) -> Result<Option<u64>, StoreError> {
         let Some(family) = FAMILIES.get(self.family).copied() else {
             return Ok(None);
         };

@@ -341,7 +341,7 @@ impl Store {
 
     /// Starts a scrub, a pass that reads and verifies all stored data.
     pub fn scrub(&self) -> Scrub {
-        Scrub::new(self.core.clone())
+        Scrub::new(self.core.clone(), self.rocks.lock().expect("no panic while held").clone())
     }
 
     /// Creates the ballast file if it is missing and at least `wanted` bytes would remain free.

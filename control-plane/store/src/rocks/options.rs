@@ -29,10 +29,11 @@ pub(super) const SERIES_PREFIX_LEN: usize = GROUP_PREFIX_LEN + 2;
 pub(super) fn database(o: &Options, tracked: bool) -> Result<rocksdb::Options, rocksdb::Error> {
     // The `rocksdb` crate has no setters for these options. Skipping the flush at shutdown is safe,
     // because unflushed data is in our WAL. The MANIFEST is replaced once it has grown by half, so
-    // that an erasure can bring that about.
+    // that an erasure can bring that about. The scrub compares each file with its checksum.
     let mut db = rocksdb::Options::default().get_options_from_string(format!(
         "track_and_verify_wals={tracked};avoid_flush_during_shutdown=true;\
-         max_manifest_file_size=32768;max_manifest_space_amp_pct=50"
+         max_manifest_file_size=32768;max_manifest_space_amp_pct=50;\
+         file_checksum_gen_factory=FileChecksumGenCrc32cFactory"
     ))?;
     db.set_atomic_flush(true);
     db.set_paranoid_checks(true);

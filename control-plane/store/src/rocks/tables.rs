@@ -24,7 +24,7 @@ use rocksdb::{
     Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBRawIterator, DBRecoveryMode, FlushOptions, LruCacheOptions,
     ReadOptions, SnapshotWithThreadMode, WriteBatch, WriteOptions,
 };
-use std::{fs::File, io, path::Path, sync::Mutex};
+use std::{fmt, fs::File, io, path::Path, sync::Mutex};
 
 /// Name of the file on which RocksDB holds an fcntl(2) lock while the database is open.
 const LOCK: &str = "LOCK";
@@ -40,12 +40,34 @@ impl From<rocksdb::Error> for StoreError {
     }
 }
 
-#[derive(Debug)]
 pub(super) struct Tables {
     db: DB,
+    cache: BlockCache,
     /// The share of blob files that compactions currently rewrite; see [`blob_gc_age_cutoff`].
     /// An erasure holds the lock while it runs.
     age_cutoff: Mutex<u64>,
+}
+
+impl fmt::Debug for Tables {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.db.fmt(f)
+    }
+}
+
+struct BlockCache {
+    blocks: Cache,
+    /// In bytes.
+    capacity: usize,
+}
+
+impl BlockCache {
+    fn new(capacity: usize) -> Self {
+        let mut lru = LruCacheOptions::default();
+        lru.set_capacity(capacity);
+        // Use few, large cache shards, because few threads access the cache.
+        lru.set_num_shard_bits(2);
+        Self { blocks: Cache::new_lru_cache_opts(&lru), capacity }
+    }
 }
 
 fn handle(db: &DB, family: Family) -> &ColumnFamily {
@@ -82,24 +104,32 @@ fn is_locked(dir: &Path) -> io::Result<bool> {
 /// Returns the options of the database and of its column families.
 fn descriptors(
     options: &Options,
+    cache: &Cache,
     mode: DBRecoveryMode,
     tracked: bool,
 ) -> Result<(rocksdb::Options, Vec<ColumnFamilyDescriptor>), rocksdb::Error> {
-    let mut lru = LruCacheOptions::default();
-    lru.set_capacity(options.cache);
-    // Use few, large cache shards, because few threads access the cache.
-    lru.set_num_shard_bits(2);
-    let cache = Cache::new_lru_cache_opts(&lru);
     let mut all = options::database(options, tracked)?;
     all.set_wal_recovery_mode(mode);
-    let families = FAMILIES.iter().map(|f| options::family(f, options, &cache));
+    let families = FAMILIES.iter().map(|f| options::family(f, options, cache));
     Ok((all, families.collect::<Result<_, _>>()?))
 }
 
 impl Tables {
-    fn new(db: DB) -> Self {
+    fn new(db: DB, cache: BlockCache) -> Self {
         let age_cutoff = Mutex::new(0);
-        Self { db, age_cutoff }
+        Self { db, cache, age_cutoff }
+    }
+
+    /// Drops all blocks from the cache that are not in use.
+    pub(super) fn empty_cache(&self) {
+        let mut blocks = self.cache.blocks.clone();
+        blocks.set_capacity(0);
+        blocks.set_capacity(self.cache.capacity);
+    }
+
+    /// Returns the names of the table files that the database needs now.
+    pub(super) fn file_names(&self) -> Result<Vec<String>, StoreError> {
+        Ok(self.db.live_files()?.iter().map(|file| file.name.trim_start_matches('/').to_owned()).collect())
     }
 
     pub(super) fn property(&self, family: Family, name: &str) -> Result<u64, StoreError> {
@@ -116,8 +146,8 @@ impl Tables {
     /// it stopped. A log file that is shorter than its successor records also counts as damage
     /// (`tracked`).
     pub(super) fn open(dir: &Path, options: &Options, new: bool) -> Result<(Self, Option<StoreError>), StoreError> {
-        let open = |mode, tracked| {
-            let (mut all, families) = descriptors(options, mode, tracked)?;
+        let open = |cache: &Cache, mode, tracked| {
+            let (mut all, families) = descriptors(options, cache, mode, tracked)?;
             all.create_if_missing(new);
             all.create_missing_column_families(new);
             DB::open_cf_descriptors(&all, dir, families)
@@ -126,9 +156,9 @@ impl Tables {
             // The log file is missing because the first start was interrupted, or a power loss lost
             // its directory entry. That is not damage, but log tracking would refuse it, so open
             // once without tracking to create the file.
-            drop(open(DBRecoveryMode::TolerateCorruptedTailRecords, false)?);
+            drop(open(&BlockCache::new(options.cache).blocks, DBRecoveryMode::TolerateCorruptedTailRecords, false)?);
         }
-        Self::recover(|mode| open(mode, true))
+        Self::recover(options, |cache, mode| open(cache, mode, true))
     }
 
     /// Like [`Self::open`], but changes no file. Refuses a database that is open elsewhere, because
@@ -141,26 +171,28 @@ impl Tables {
             )));
         }
         let tracked = has_own_log(dir)?;
-        Self::recover(|mode| {
-            let (all, families) = descriptors(options, mode, tracked)?;
+        Self::recover(options, |cache, mode| {
+            let (all, families) = descriptors(options, cache, mode, tracked)?;
             DB::open_cf_descriptors_read_only(&all, dir, families, false)
         })
     }
 
     /// Opens the database with the strictest recovery mode that succeeds.
     fn recover(
-        open: impl Fn(DBRecoveryMode) -> Result<DB, rocksdb::Error>,
+        options: &Options,
+        open: impl Fn(&Cache, DBRecoveryMode) -> Result<DB, rocksdb::Error>,
     ) -> Result<(Self, Option<StoreError>), StoreError> {
-        match open(DBRecoveryMode::TolerateCorruptedTailRecords) {
-            Ok(db) => Ok((Self::new(db), None)),
+        let cache = BlockCache::new(options.cache);
+        match open(&cache.blocks, DBRecoveryMode::TolerateCorruptedTailRecords) {
+            Ok(db) => Ok((Self::new(db, cache), None)),
             Err(e) => {
                 let found = StoreError::from(e);
                 if !found.is_damage() {
                     return Err(found);
                 }
                 // If the damage is not in the log, point-in-time recovery fails as well.
-                match open(DBRecoveryMode::PointInTime) {
-                    Ok(db) => Ok((Self::new(db), Some(found))),
+                match open(&cache.blocks, DBRecoveryMode::PointInTime) {
+                    Ok(db) => Ok((Self::new(db, cache), Some(found))),
                     Err(_) => Err(found),
                 }
             }

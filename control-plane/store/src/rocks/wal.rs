@@ -8,7 +8,7 @@ mod segment;
 
 pub(super) use segment::Segment;
 
-use super::{change::Change, held::HeldRows};
+use super::{change::Change, file_scrub::uncache, held::HeldRows};
 use crate::error::StoreError;
 use bytes::Bytes;
 use segment::Writer;
@@ -120,6 +120,24 @@ pub(super) fn read(
     Ok(Intact { retired: retired.to_vec(), sealed: segments, last, end, cut })
 }
 
+/// Reads a segment from the disk up to the position `end`, and checks every record. Returns the number
+/// of bytes read.
+pub(super) fn verify(segment: &Segment, end: u64) -> Result<u64, StoreError> {
+    let length = end - segment.start;
+    let mut bytes = vec![0; usize::try_from(length).map_err(io::Error::other)?];
+    uncache(&segment.file)?;
+    segment.read(&mut bytes, segment.start)?;
+    let mut rest = Bytes::from(bytes);
+    while !rest.is_empty() {
+        let position = end - rest.len() as u64;
+        let Some(record) = record::decode(&rest, position) else {
+            return Err(segment.damaged(&format!("is damaged from byte {} on", position - segment.start)));
+        };
+        rest = rest.slice(record.length..);
+    }
+    Ok(length)
+}
+
 impl Wal {
     /// Creates an empty WAL, after deleting whatever an interrupted [`Self::remove`] left.
     pub(super) fn create(database: &Path, segment_size: u64) -> io::Result<Self> {
@@ -213,8 +231,18 @@ impl Wal {
     /// Iterates over the segment boundaries: the end position of each sealed segment, in ascending
     /// order.
     pub(super) fn boundaries(&self) -> impl Iterator<Item = u64> {
-        let all = self.sealed.iter().chain([&self.last]);
-        all.skip(1).map(|segment| segment.start)
+        self.segments().skip(1).map(|segment| segment.start)
+    }
+
+    /// Iterates over the segments, oldest first.
+    pub(super) fn segments(&self) -> impl Iterator<Item = &Arc<Segment>> {
+        self.sealed.iter().chain([&self.last])
+    }
+
+    /// Returns the segment that begins at `start`, and the position at which it ends so far.
+    pub(super) fn segment_at(&self, start: u64) -> Option<(Arc<Segment>, u64)> {
+        let segment = self.segments().find(|segment| segment.start == start)?;
+        Some((segment.clone(), self.boundaries().find(|end| *end > start).unwrap_or(self.end)))
     }
 
     /// Advances the start of the WAL to the segment `boundary`, and returns the segments

@@ -292,6 +292,42 @@ fn scrubbing_finds_a_deleted_blob_file_and_condemns_the_volume() {
     scrubbing_ends(dir.path());
 }
 
+/// Returns whether a scrub finds the `harm` done to the file that `choose` picks among those of an open
+/// database, after an earlier scrub and ordinary reads have filled the caches.
+fn scrubbing_finds(choose: impl Fn(&str) -> bool, harm: impl Fn(&Path)) -> bool {
+    let dir = tempfile::tempdir().unwrap();
+    with_cold_bodies(dir.path());
+    let s = open_with(dir.path(), Options { on_fatal: Arc::new(|_| ()), ..Options::default() }).unwrap();
+    let g = s.group(GroupId(1));
+    vote(&g, 2);
+    g.log_state().unwrap();
+    high_water::HighWaterMark::track_manifest(&s.core.hwm, s.core.files.as_ref()).unwrap();
+    let scrub = || {
+        let mut pass = s.scrub();
+        std::iter::from_fn(|| pass.next_step().transpose()).find_map(Result::err)
+    };
+    assert!(scrub().is_none());
+    let files = ["db", "db/wal"].into_iter().flat_map(|folder| std::fs::read_dir(dir.path().join(folder)).unwrap());
+    harm(&files.map(|file| file.unwrap().path()).find(|path| choose(path.to_str().unwrap())).unwrap());
+    scrub().is_some_and(|e| e.is_damage()) && dir.path().join("DAMAGED").exists()
+}
+
+#[test]
+fn scrubbing_finds_a_flipped_bit_anywhere_in_a_file_that_was_read_before() {
+    for kind in [".sst", ".blob", "/MANIFEST-", "/wal/"] {
+        for half in 0..=2 {
+            let flip = |path: &Path| {
+                let file = std::fs::File::options().write(true).open(path).unwrap();
+                let bytes = std::fs::read(path).unwrap();
+                let at = (bytes.len() - 1) * half / 2;
+                std::os::unix::fs::FileExt::write_all_at(&file, &[bytes[at] ^ 4], at as u64).unwrap();
+            };
+            assert!(scrubbing_finds(|path| path.contains(kind), flip), "{kind} at {half}/2");
+        }
+    }
+    assert!(scrubbing_finds(|path| path.ends_with(".sst"), |path| std::fs::remove_file(path).unwrap()));
+}
+
 fn scrubbing_ends(dir: &Path) {
     let ended = Arc::new(Mutex::new(None));
     let end = ended.clone();

@@ -3,6 +3,7 @@
 //!
 //! RocksDB's own list of files has these counts for a sample only, and reports zero for the others
 //! (`kMaxInitCount` in `db/version_set.cc`). Its C interface has no other way to get them by file.
+use crate::manifest::checksums::varint;
 use std::{fs::File, os::unix::fs::FileExt, path::Path};
 
 /// Size of the footer up to table format 5, in bytes.
@@ -32,18 +33,6 @@ pub(super) fn read_counts(path: &Path) -> Option<Counts> {
         entries: varint(&mut find(&properties, b"rocksdb.num.entries")?)?,
         tombstones: varint(&mut find(&properties, b"rocksdb.deleted.keys")?)?,
     })
-}
-
-fn varint(rest: &mut &[u8]) -> Option<u64> {
-    let mut number = 0;
-    for shift in (0..u64::BITS).step_by(7) {
-        let byte = *rest.split_off_first()?;
-        number |= u64::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Some(number);
-        }
-    }
-    None
 }
 
 fn length(rest: &mut &[u8]) -> Option<usize> {
