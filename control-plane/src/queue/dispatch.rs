@@ -80,6 +80,10 @@ const LEASE_GRACE_MS: u64 = 2_000;
 /// not for a connection.
 const LEASES_PER_CONNECTION: u32 = 16;
 
+/// How far the wall clock may move against the monotonic one before the indexes are rebuilt, in
+/// milliseconds. It exceeds what the comparison with the other nodes' clocks adds and takes away.
+const MAX_CLOCK_DRIFT_MS: u64 = 15_000;
+
 /// Pause before retrying an expiry that was not recorded.
 const EXPIRE_AGAIN: Duration = Duration::from_secs(5);
 
@@ -317,6 +321,7 @@ impl Dispatch {
         let mut batches = Vec::new();
         let mut known = Missed::new();
         let mut doubt_changes = self.0.groups.clock().doubt_changes();
+        let mut converted_at = self.now();
         self.refresh_holds();
         loop {
             tokio::select! {
@@ -331,8 +336,16 @@ impl Dispatch {
                     self.missed(&changed_groups(&known, &now));
                     known = now;
                 }
-                Ok(()) = doubt_changes.changed() => self.follow_clock_jump(),
+                Ok(()) = doubt_changes.changed() => {
+                    if self.0.groups.clock().confirmed_ms().is_ok() {
+                        converted_at = self.follow_clock();
+                    }
+                }
                 _ = looks.tick() => {
+                    let now = self.now();
+                    if converted_at.wall_at(now.steady_ms).abs_diff(now.wall_ms) > MAX_CLOCK_DRIFT_MS {
+                        converted_at = self.follow_clock();
+                    }
                     self.follow_policy();
                     self.expire_reported_holds();
                     self.follow_leadership();
@@ -360,15 +373,15 @@ impl Dispatch {
         }
     }
 
-    /// Drops every index for a rebuild once a jump is settled, because its deadlines were converted
-    /// from the stored ones by the old time.
-    fn follow_clock_jump(&self) {
-        if self.0.groups.clock().confirmed_ms().is_ok() {
-            let mut index = self.index();
-            for shard in index.led() {
-                index.forget(shard);
-            }
+    /// Drops every index for a rebuild after a step of the wall clock, because its deadlines were converted
+    /// from the stored ones by the old time. Returns the new time.
+    fn follow_clock(&self) -> Now {
+        let now = self.now();
+        let mut index = self.index();
+        for shard in index.led() {
+            index.forget(shard);
         }
+        now
     }
 
     fn effects(&self, batch: EffectBatch) {

@@ -46,7 +46,7 @@ impl Now {
     }
 
     /// Returns what the wall clock shows at a later time of the steady clock, unless it is set.
-    fn wall_at(&self, steady_ms: u64) -> u64 {
+    pub fn wall_at(&self, steady_ms: u64) -> u64 {
         let elapsed = steady_ms.saturating_sub(self.steady_ms);
         self.wall_ms.saturating_add(elapsed)
     }

@@ -59,8 +59,8 @@ async fn send_to(cluster: &Cluster, recipient: String) -> Result<Sent> {
     Ok(Sent { token, id })
 }
 
-/// Queues a message whose first attempt has failed, and whose second is hours away.
-async fn back_off_for_hours(cluster: &Cluster) -> Result<Sent> {
+/// Queues a message whose first attempt has failed, and whose second waits for the delay of `later.example`.
+async fn back_off(cluster: &Cluster) -> Result<Sent> {
     cluster.sink.script().add(Rule {
         stage: Stage::Rcpt,
         containing: "@later.example".to_owned(),
@@ -188,7 +188,7 @@ async fn a_clock_that_jumps_ahead_and_back_expires_nothing() -> Result<()> {
 async fn mail_outlasts_a_downtime_of_thirty_days() -> Result<()> {
     let mut cluster = start(3).await?;
     let before = send(&cluster, "slow-deferred").await?;
-    let backed_off = back_off_for_hours(&cluster).await?;
+    let backed_off = back_off(&cluster).await?;
 
     restart(&mut cluster, 30).await?;
     until_unconfirmed(&cluster, true).await?;
@@ -232,4 +232,16 @@ async fn mail_outlasts_a_downtime_of_thirty_days() -> Result<()> {
     let has_jump = inherited.iter().any(|c| c.contains("was behind from"));
     ensure!(has_jump, "{inherited:?}");
     restored.pass()
+}
+
+/// A step of less than an hour is followed at once, and needs no confirmation.
+#[tokio::test(flavor = "multi_thread")]
+async fn mail_that_a_small_step_of_the_clock_makes_due_is_delivered() -> Result<()> {
+    let cluster = start(1).await?;
+    cluster.apply_policy("kind: Destination\nname: later.example\nretry: { delays: [30m] }\n").await?;
+    let backed_off = back_off(&cluster).await?;
+    let mut names = cluster.layout.names().into_iter();
+    names.try_for_each(|name| clocks::set(&cluster.layout.clock(&name), 50 * 60))?;
+    arrived(&cluster, &backed_off.token).await?;
+    cluster.pass()
 }
