@@ -5,6 +5,7 @@
 //! readiness ([`readiness`]). Each leader moves its group towards the desired placement
 //! ([`membership`], [`leadership`]) and [`report`]s the result to group 0. Replicas that were moved
 //! away are deleted ([`reclaim`]). [`proposer`] sends a command to the leader of any group.
+//! A node with a damaged volume may set it aside and join again ([`healing`]).
 //! A node keeps the registry informed of its [`zone`], and watches for [`clock_jumps`].
 //! A node with worse links than its peers leaves leadership to them ([`standing`]).
 //! Operators learn of silent peers from [`reachability`], and of a lost majority from [`quorum`].
@@ -12,6 +13,7 @@
 //! It may import `raft` and no other folder of this crate.
 pub(crate) mod bootstrap;
 pub(crate) mod clock_jumps;
+pub(crate) mod healing;
 pub(crate) mod leadership;
 pub(crate) mod membership;
 pub(crate) mod peer_check;

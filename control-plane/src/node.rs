@@ -7,11 +7,13 @@ mod ports;
 mod services;
 mod tasks;
 
+pub use crate::members::healing::open_or_heal;
+
 use crate::{
     config::{ControlPlaneConfig, volume_keys},
     evidence::Files,
     evidence::{Authority, Timestamper},
-    members::{bootstrap, clock_jumps, peer_check, proposer::Proposer, readiness},
+    members::{bootstrap, clock_jumps, healing::upkeep::Upkeep, peer_check, proposer::Proposer, readiness},
     metrics::Metrics,
     policy_view::PolicyView,
     raft::{CheckedPeers, Groups, GroupsConfig, Missed},
@@ -29,7 +31,7 @@ use sealane_runtime::{
     shutdown, telemetry,
     world::Listener,
 };
-use sealane_store::{NodeIdentity, Options, Store, WrappingKeys};
+use sealane_store::{NodeIdentity, Options, Store, WrappingKeys, files::Directory};
 use std::{
     sync::{
         Arc,
@@ -70,14 +72,18 @@ pub async fn run(config: ControlPlaneConfig) -> anyhow::Result<()> {
 
 async fn serve(config: &ControlPlaneConfig, identity: Identity, stop: CancellationToken) -> anyhow::Result<()> {
     ports::check(config).await?;
-    let data_dir = config.data_dir.clone();
     let Some(keys) = stop.run_until_cancelled(volume_keys(&config.encryption)).await else {
         return Ok(());
     };
     let options = store_options(config, keys?);
-    let opening = tokio::task::spawn_blocking(move || Store::open(&data_dir, options));
-    let store = warn_while_pending(opening, warn_still_opening)
-        .await?
+    let open = || {
+        let data_dir = config.data_dir.clone();
+        let options = options.clone();
+        let opening = tokio::task::spawn_blocking(move || Store::open(&data_dir, options));
+        async { warn_while_pending(opening, warn_still_opening).await.map_err(std::io::Error::other)? }
+    };
+    let store = open_or_heal(config, &identity, &Directory(config.data_dir.clone()), stop.cancelled(), open)
+        .await
         .with_context(|| format!("dataDir: {}", config.data_dir.display()))?;
     let store = Arc::new(store);
     let served = Box::pin(serve_on(config, identity, store.clone(), stop)).await;
@@ -186,6 +192,13 @@ pub async fn serve_on(
     let health = services::start(&tasks, &common, &mail, listener, end_serving.clone());
     // Background work ends at shutdown, and also when this node is removed from the cluster.
     let work = stop.child_token();
+    let upkeep = Upkeep {
+        groups: groups.clone(),
+        store: store.clone(),
+        identity: common.identity.clone(),
+        ready: ready_tx.subscribe(),
+    };
+    tasks.spawn("healing", upkeep.run(config.clone(), work.clone()));
     background::start(&tasks, common, mail, changes, &work);
     if membership.is_bootstrap_node {
         bootstrap::initialize_cluster(config, &groups, &proposer, &node).await?;

@@ -128,6 +128,12 @@ impl Registry {
         self.nodes.values().filter(may_lead).map(|n| n.address.clone()).collect()
     }
 
+    /// Returns the addresses of all members but `node`.
+    pub(crate) fn addresses_without(&self, node: u64) -> Vec<String> {
+        let others = self.nodes.values().filter(|n| n.id != node && !self.refused(n.id));
+        others.map(|n| n.address.clone()).collect()
+    }
+
     /// Returns whether no node is leaving, and every group's reported voters match the current
     /// placement.
     pub(crate) fn settled(&self) -> bool {

@@ -169,6 +169,11 @@ impl Survey {
         self.nodes.iter().map(|n| (n.status.answered_by, n.address.clone(), n.status.advertised.clone())).collect()
     }
 
+    /// Returns the id of each node that keeps a damaged volume, and that volume.
+    pub fn kept_volumes(&self) -> Vec<(u64, v1::KeptVolume)> {
+        self.nodes.iter().filter_map(|n| Some((n.status.answered_by, n.status.kept_volume.clone()?))).collect()
+    }
+
     /// Returns a group that has a majority of running replicas in sync only together with `node`.
     pub fn group_that_needs(&self, node: u64) -> Option<v1::GroupStatus> {
         let answered = self.answered();

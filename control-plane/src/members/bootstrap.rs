@@ -8,7 +8,7 @@
 //!
 //! The metadata group allocates node ids, using the log index of the allocation. An id is stored on
 //! the volume and never reused, so a node with a wiped volume is a new node.
-use super::{cluster_client, proposer::Proposer};
+use super::{cluster_client, healing, proposer::Proposer};
 use crate::{config::ControlPlaneConfig, raft::Groups, registry::Registry};
 use anyhow::Context;
 use bytes::Bytes;
@@ -53,6 +53,7 @@ pub(crate) async fn identity(config: &ControlPlaneConfig, tls: &Identity, store:
         let is_bootstrap_node = identity.node_id == BOOTSTRAP_NODE_ID;
         return Ok(Membership { identity, is_bootstrap_node });
     }
+    let config = &healing::for_joining(config, store.files())?;
     let mut fresh = [0; 16];
     rand::rng().fill_bytes(&mut fresh);
     let incarnation = store.incarnation(fresh)?;
@@ -282,6 +283,12 @@ impl ClusterService for Candidate {
         }))
     }
     async fn forward(&self, _: Request<v1::ForwardRequest>) -> Result<Response<v1::ForwardReply>, Status> {
+        Err(Status::unavailable("this node is no member yet"))
+    }
+    async fn check_redundancy(
+        &self,
+        _: Request<v1::CheckRedundancyRequest>,
+    ) -> Result<Response<v1::CheckRedundancyReply>, Status> {
         Err(Status::unavailable("this node is no member yet"))
     }
 }

@@ -121,6 +121,7 @@ fn routes(common: &NodeHandles, mail: &MailPath) -> Routes {
         proposer: proposer.clone(),
         reachability: common.reachability.clone(),
         store: common.store.clone(),
+        data_dir: config.data_dir.clone(),
         key_file: config.encryption.key_file.clone(),
         advertised: config.advertised(),
     });

@@ -7,7 +7,7 @@ use super::{caller::actor, queue::content::Pieces, refusal};
 use crate::{
     caller_view::CallerView,
     config::check_key_file,
-    members::{proposer::Proposer, reachability::Reachability},
+    members::{healing::upkeep::kept_volume, proposer::Proposer, reachability::Reachability},
     policy_view::PolicyView,
     queue::{deliver::ResultRecorder, dispatch::Dispatch},
     raft::{Group, Groups, unreadable},
@@ -41,6 +41,7 @@ pub(crate) struct AdminRpc {
     pub(crate) proposer: Proposer,
     pub(crate) reachability: Arc<Reachability>,
     pub(crate) store: Arc<Store>,
+    pub(crate) data_dir: PathBuf,
     pub(crate) key_file: Option<PathBuf>,
     /// The address in this node's configuration.
     pub(crate) advertised: String,
@@ -124,9 +125,9 @@ impl AdminService for AdminRpc {
         let groups = blocking::in_place(|| {
             self.groups.iter().map(|g| self.group_status(&g, &registry, caller.scope())).collect::<Result<_, _>>()
         })?;
-        let (restore, key) = blocking::in_place(|| {
+        let (restore, key, kept_volume) = blocking::in_place(|| {
             let meta = self.groups.meta().store().reader();
-            (queries::restore(&meta), self.volume_key())
+            (queries::restore(&meta), self.volume_key(), kept_volume(self.store.files(), &self.data_dir))
         });
         let (volume_key_fingerprint, volume_key_problem) = key.unwrap_or_default();
         Ok(Response::new(v1::ClusterStatusReply {
@@ -146,6 +147,7 @@ impl AdminService for AdminRpc {
             volume_key_problem,
             identity_expires_ms: self.proposer.identity.expires_ms(),
             advertised: self.advertised.clone(),
+            kept_volume,
         }))
     }
 

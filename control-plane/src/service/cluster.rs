@@ -12,7 +12,9 @@ pub(crate) mod transport;
 
 use crate::{
     members::{
-        cluster_client, peer_check,
+        cluster_client,
+        healing::redundancy,
+        peer_check,
         proposer::{Proposer, VERSION_HEADER},
         reachability::Reachability,
     },
@@ -133,6 +135,13 @@ impl ClusterService for ClusterRpc {
             links: self.reachability.links(groups.node_id()),
             ..v1::IdentifyReply::default()
         }))
+    }
+
+    async fn check_redundancy(
+        &self,
+        request: Request<v1::CheckRedundancyRequest>,
+    ) -> Result<Response<v1::CheckRedundancyReply>, Status> {
+        Ok(Response::new(redundancy::check(&self.proposer.groups, &request.get_ref().name).await))
     }
 
     async fn forward(&self, request: Request<v1::ForwardRequest>) -> Result<Response<v1::ForwardReply>, Status> {

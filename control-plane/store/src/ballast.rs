@@ -13,7 +13,7 @@ use std::{
     sync::atomic::{AtomicBool, Ordering},
 };
 
-const NAME: &str = "BALLAST";
+pub(crate) const NAME: &str = "BALLAST";
 
 /// The ballast file of one volume.
 #[derive(Debug)]

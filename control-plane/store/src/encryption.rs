@@ -10,7 +10,7 @@
 //! that name a person, and seals bodies with keys of their own, which are values like any other.
 mod cipher;
 mod engine;
-mod key_file;
+pub(crate) mod key_file;
 mod keyring;
 mod staging;
 

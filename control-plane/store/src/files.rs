@@ -32,8 +32,13 @@ pub trait Files: Send + Sync + Debug {
     fn open(&self, name: &str, how: OpenMode) -> io::Result<Box<dyn VolumeFile>>;
     /// Lists the names in the volume's directory.
     fn names(&self) -> io::Result<Vec<String>>;
-    /// Deletes a file.
+    /// Deletes a file, or a folder with all that it holds.
     fn remove(&self, name: &str) -> io::Result<()>;
+    /// Gives a file or folder another name, atomically and durably. A name with a slash is in a folder,
+    /// which is created if it is missing.
+    fn rename(&self, _from: &str, _to: &str) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
     /// Syncs the directory, which makes created and deleted names durable.
     fn sync_directory(&self) -> io::Result<()>;
     /// Returns the free space on the volume, in bytes.
@@ -85,7 +90,7 @@ impl Write for Cursor {
 
 /// The `Files` implementation for a real directory.
 #[derive(Debug)]
-pub(crate) struct Directory(pub(crate) PathBuf);
+pub struct Directory(pub PathBuf);
 
 impl Directory {
     pub(crate) fn path(&self) -> &Path {
@@ -108,7 +113,17 @@ impl Files for Directory {
         std::fs::read_dir(&self.0)?.map(|e| Ok(e?.file_name().to_string_lossy().into_owned())).collect()
     }
     fn remove(&self, name: &str) -> io::Result<()> {
-        std::fs::remove_file(self.0.join(name))
+        let path = self.0.join(name);
+        if path.is_dir() { std::fs::remove_dir_all(path) } else { std::fs::remove_file(path) }
+    }
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        let to = self.0.join(to);
+        let folder = to.parent().unwrap_or(&self.0);
+        std::fs::create_dir_all(folder)?;
+        self.sync_directory()?;
+        std::fs::rename(self.0.join(from), &to)?;
+        File::open(folder)?.sync_all()?;
+        self.sync_directory()
     }
     fn sync_directory(&self) -> io::Result<()> {
         File::open(&self.0)?.sync_all()

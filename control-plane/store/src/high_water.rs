@@ -25,7 +25,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-const NAME: &str = "high-water";
+pub(crate) const NAME: &str = "high-water";
 const SLOT_BYTES: u64 = 32 << 10;
 const SLOT_COUNT: u64 = 3;
 const MAGIC: &[u8; 4] = b"SLHW";

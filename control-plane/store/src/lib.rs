@@ -7,7 +7,7 @@
 //!  transaction().commit() ─ one unsynced batch per run of applied entries
 //! ```
 //!
-//! The crate guarantees the following. P1 to P21 are the storage rules in ARCHITECTURE.md.
+//! The crate guarantees the following. P1 to P22 are the storage rules in ARCHITECTURE.md.
 //!
 //! - A callback runs only after the sync that covers its write (P1). Votes go through the same
 //!   queue (P2, P3).
@@ -30,7 +30,7 @@
 //! The modules form layers. Each line imports only from the lines below it:
 //!
 //! ```text
-//!  salvage                         reading what is intact on a refused volume
+//!  salvage  healing                reading what is intact on a refused volume │ setting it aside
 //!  store                           opening a volume: identity, recovery, shutdown
 //!  conversion                      encrypting existing rows, and making them erasable
 //!  snapshot  transaction           exporting and installing a group's state │ its tables
@@ -64,6 +64,7 @@ mod erasable;
 mod error;
 pub mod files;
 mod group;
+pub mod healing;
 mod high_water;
 pub mod inspect;
 mod layout;

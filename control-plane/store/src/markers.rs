@@ -8,7 +8,7 @@ use crate::{
 use sealane_mutants::mutant;
 use std::{path::Path, sync::Arc};
 
-const FORMAT: &str = "FORMAT";
+pub(crate) const FORMAT: &str = "FORMAT";
 /// Format version in which RocksDB holds all data. An orderly shutdown leaves the volume in this
 /// format, so that the node can be downgraded.
 const WITHOUT_WAL: u8 = 1;
@@ -23,7 +23,9 @@ const ERASABLE: u8 = 4;
 /// Format version that combines the two before it.
 const ERASABLE_ENCRYPTED: u8 = 5;
 /// Name of the marker file that condemns a volume. It contains a description of the damage.
-const DAMAGED: &str = "DAMAGED";
+pub(crate) const DAMAGED: &str = "DAMAGED";
+/// Name of the marker file of a volume whose cluster has a later incarnation. It contains that id.
+pub(crate) const SUPERSEDED: &str = "SUPERSEDED";
 
 /// Wraps the fatal-error callback `then`, so that the volume is first marked as damaged if the
 /// error calls for it.

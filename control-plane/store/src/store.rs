@@ -334,6 +334,11 @@ impl Store {
         GroupStore { core: self.core.clone(), shared }
     }
 
+    /// Returns the files beside the database.
+    pub fn files(&self) -> &dyn Files {
+        self.core.files.as_ref()
+    }
+
     /// Returns the free space on the volume, in bytes.
     pub fn free_bytes(&self) -> Result<u64, StoreError> {
         Ok(self.core.files.free_bytes()?)

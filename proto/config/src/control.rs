@@ -58,6 +58,11 @@ pub struct ControlPlaneConfig {
     /// docs/operations.md#a-message-that-crashes-relay-nodes.
     #[serde(default = "default_hold_after_relay_deaths")]
     pub hold_after_relay_deaths: u32,
+    /// Whether the node sets a damaged volume aside and rejoins, if the others can do without it, and
+    /// whether a message is tried alone three more times before `holdAfterRelayDeaths` holds it. It should be
+    /// the same on all nodes. Default: `false`. See docs/operations.md#a-node-heals-itself.
+    #[serde(default)]
+    pub healing: bool,
     /// The log, and the export to an OpenTelemetry collector. See docs/telemetry.md.
     #[serde(default)]
     pub telemetry: TelemetryConfig,

@@ -8,6 +8,7 @@ use anyhow::{Result, bail, ensure};
 use clap::{Parser, ValueEnum, value_parser};
 use rand::Rng;
 use sealane_tests::chaos::certified;
+use sealane_tests::chaos::damage::healing::{self, Healing};
 use sealane_tests::chaos::damage::{self, Damage};
 use sealane_tests::chaos::space::{self, AffectedNodes, DiskFault};
 use sealane_tests::chaos::{chosen, mixed, power};
@@ -19,7 +20,7 @@ enum Plan {
     Mixed,
     /// Power losses of one, of two and of all nodes at once.
     Powerloss,
-    /// Flipped bits and stale copies of a volume, one volume at a time.
+    /// Flipped bits and stale copies of a volume, one volume at a time. Then nodes that heal by themselves.
     Damage,
     /// Full and slow disks.
     Space,
@@ -106,8 +107,16 @@ async fn main() -> Result<ExitCode> {
             );
         }
         Plan::Damage => {
-            let damages = chosen(Damage::ALL, |damage| format!("{damage:?}"), &args.only)?;
-            Box::pin(damage::run(&damages)).await?.hold()?;
+            let of_damages = Damage::ALL.map(|damage| format!("{damage:?}"));
+            let of_healings = Healing::ALL.map(|case| format!("{case:?}"));
+            let names = chosen(of_damages.into_iter().chain(of_healings), String::clone, &args.only)?;
+            let damages: Vec<_> = Damage::ALL.into_iter().filter(|one| names.contains(&format!("{one:?}"))).collect();
+            if !damages.is_empty() {
+                Box::pin(damage::run(&damages)).await?.hold()?;
+            }
+            for case in Healing::ALL.into_iter().filter(|one| names.contains(&format!("{one:?}"))) {
+                Box::pin(healing::run(case)).await?;
+            }
         }
         Plan::Space => {
             let faults = [DiskFault::Full, DiskFault::Exhausted, DiskFault::Slow(1000), DiskFault::Slow(3000)];

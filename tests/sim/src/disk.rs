@@ -13,6 +13,7 @@ use crate::{
     note,
     witness::Witness,
 };
+use bytes::Bytes;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use sealane_store::{
     StoreError, WrappingKeys,
@@ -73,6 +74,8 @@ pub(crate) struct DiskCounts {
     pub(crate) flips_before: u64,
     /// The flipped bits that were in snapshots awaiting installation.
     pub(crate) spoiled: u64,
+    /// Volumes that the node has set aside.
+    pub(crate) set_aside: u64,
 }
 
 /// The faults that are currently active on a disk.
@@ -117,12 +120,14 @@ pub(crate) struct Volume {
     pub(crate) cuts_install: bool,
     /// The countdown of writes and syncs until the power fails. 0: disabled.
     dies_in: u32,
-    /// Whether that power failure has happened since the last `take_cut`.
-    cut: bool,
+    /// The countdown of renamed files until the power fails. 0: disabled.
+    pub(crate) renames_left: u32,
+    /// The name of the counter for such a power failure, if one has happened since the last `take_cut`.
+    cut: Option<&'static str>,
     /// Whether a bit of the next snapshot is flipped between its receipt and its installation.
     pub(crate) spoils_snapshot: bool,
-    /// Whether a stored vote has been corrupted.
-    pub(crate) lost_vote: bool,
+    /// The key and the intact record of a stored vote that has been corrupted.
+    pub(crate) lost_vote: Option<(Vec<u8>, Bytes)>,
     rng: StdRng,
     usual: (u64, u64),
     pub(crate) faults: Faults,
@@ -209,9 +214,10 @@ impl Disk {
                 failed: false,
                 cuts_install: false,
                 dies_in: 0,
-                cut: false,
+                renames_left: 0,
+                cut: None,
                 spoils_snapshot: false,
-                lost_vote: false,
+                lost_vote: None,
                 rng: StdRng::seed_from_u64(seed),
                 usual,
                 faults: Faults::default(),
@@ -281,15 +287,25 @@ impl Disk {
     fn cut_install(&self) {
         self.crash(Death::Power);
         let mut v = self.lock();
-        v.cut = true;
+        v.cut = Some("installs cut by a power loss");
         if v.rng.random_bool(0.3) {
             v.dies_in = v.rng.random_range(1..=STEPS);
         }
     }
 
-    /// Returns whether the power has failed during an installation since the last call.
-    pub(crate) fn take_cut(&self) -> bool {
-        std::mem::take(&mut self.lock().cut)
+    /// Cuts the power if the countdown of renamed files ends.
+    pub(crate) fn before_rename(&self) {
+        let left = self.lock().renames_left;
+        self.lock().renames_left = left.saturating_sub(1);
+        if left == 1 {
+            self.crash(Death::Power);
+            self.lock().cut = Some("healings cut by a power loss");
+        }
+    }
+
+    /// Returns what a power failure has interrupted since the last call, as the name of its counter.
+    pub(crate) fn take_cut(&self) -> Option<&'static str> {
+        self.lock().cut.take()
     }
 
     /// Returns the batch number up to which a sync that starts now makes data durable.
@@ -350,9 +366,20 @@ impl Disk {
     /// the volume must detect it.
     pub(crate) fn flip_vote(&self, group: GroupId) -> bool {
         let (family, key) = inspect::vote_key(group);
+        let intact = get(&self.lock().durable, family, &key);
         let flipped = self.flip_record(family, &key);
-        self.lock().lost_vote |= flipped;
+        self.lock().lost_vote = intact.filter(|_| flipped).map(|intact| (key, intact));
         flipped
+    }
+
+    /// Undoes [`Self::flip_vote`] while no process runs, as no real disk would.
+    pub(crate) fn mend_vote(&self) {
+        let mut v = self.lock();
+        if let Some((key, intact)) = v.lost_vote.take() {
+            v.durable.entry(inspect::METAS).or_default().insert(key, intact);
+            v.live = v.durable.clone();
+            v.counts.flips_before += std::mem::take(&mut v.counts.flips);
+        }
     }
 
     fn flip_record(&self, family: Family, key: &[u8]) -> bool {
@@ -362,7 +389,7 @@ impl Disk {
         };
         let mut damaged = value.to_vec();
         v.damage(&mut damaged);
-        let damaged = bytes::Bytes::from(damaged);
+        let damaged = Bytes::from(damaged);
         let v = &mut *v;
         for image in [&mut v.durable, &mut v.live] {
             if let Some(value) = image.entry(family).or_default().get_mut(key) {
@@ -377,7 +404,7 @@ impl Disk {
     pub(crate) fn opened(&self) {
         let (name, lost) = {
             let v = self.lock();
-            (v.name.clone(), v.lost_vote)
+            (v.name.clone(), v.lost_vote.is_some())
         };
         if lost {
             self.witness.broken(format!("P14: {name} opened a volume whose vote is damaged"));
@@ -386,8 +413,22 @@ impl Disk {
 
     /// Replaces the volume with an empty one.
     pub(crate) fn wipe(&self) {
+        self.drop_database();
         let mut v = self.lock();
         v.generation += 1;
+        v.files = Default::default();
+    }
+
+    /// Drops the database that the node moves out of its way, which the others must be able to do without.
+    pub(crate) fn set_database_aside(&self) {
+        note!("disk {}: its database is set aside", self.lock().name);
+        self.witness.check_dispensable(self);
+        self.drop_database();
+        self.lock().counts.set_aside += 1;
+    }
+
+    fn drop_database(&self) {
+        let mut v = self.lock();
         v.durable.clear();
         v.live.clear();
         v.decoder = Decoder::default();
@@ -396,8 +437,7 @@ impl Disk {
         v.mark = None;
         v.dies_in = 0;
         v.spoils_snapshot = false;
-        v.lost_vote = false;
-        v.files = Default::default();
+        v.lost_vote = None;
         v.counts.flips_before += std::mem::take(&mut v.counts.flips);
     }
 }

@@ -78,6 +78,8 @@ const SCARCE: u64 = 1 << 20;
 
 /// The file name prefix of received snapshots that await installation.
 const RECEIVED: &str = "snapshot-";
+/// The name under which the disk's images appear among the files.
+const DATABASE: &str = "db";
 
 impl Files for SimFiles {
     fn open(&self, name: &str, how: OpenMode) -> io::Result<Box<dyn VolumeFile>> {
@@ -99,18 +101,32 @@ impl Files for SimFiles {
     fn names(&self) -> io::Result<Vec<String>> {
         let v = self.disk.lock();
         let live = v.files.0.iter().filter(|(_, f)| f.live.is_some());
-        let mut names: Vec<String> = live.map(|(n, _)| n.clone()).collect();
+        let mut names: Vec<String> = live.filter_map(|(path, _)| path.split('/').next()).map(str::to_owned).collect();
+        names.dedup();
         if !v.durable.is_empty() {
-            names.push("db".into());
+            names.push(DATABASE.into());
         }
         Ok(names)
     }
     fn remove(&self, name: &str) -> io::Result<()> {
         let mut v = self.disk.lock();
         v.alive(self.generation).map_err(|_| dead())?;
-        let file = v.files.0.get_mut(name).filter(|f| f.live.is_some());
-        let file = file.ok_or(io::ErrorKind::NotFound)?;
-        file.live = None;
+        let named = v.files.0.iter_mut().filter(|(path, _)| path.split('/').next() == Some(name));
+        match named.filter_map(|(_, file)| file.live.take()).count() {
+            0 => Err(io::ErrorKind::NotFound.into()),
+            _ => Ok(()),
+        }
+    }
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        self.disk.before_rename();
+        self.sync_directory()?;
+        if from == DATABASE {
+            self.disk.set_database_aside();
+            return Ok(());
+        }
+        let mut v = self.disk.lock();
+        let file = v.files.0.remove(from).ok_or(io::ErrorKind::NotFound)?;
+        v.files.0.insert(to.to_owned(), file);
         Ok(())
     }
     fn sync_directory(&self) -> io::Result<()> {

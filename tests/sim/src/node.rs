@@ -9,6 +9,7 @@ use control_plane::{config::ControlPlaneConfig, node};
 use sealane_runtime::identity::{Identity, IdentityConfig};
 use sealane_store::{Drive, Options, Pump, PumpAction, Store, StoreError};
 use std::{
+    future::{pending, ready},
     sync::{
         Arc, Mutex, PoisonError,
         atomic::{AtomicBool, Ordering},
@@ -57,7 +58,7 @@ impl Host {
             "{{name: {}, listen: '0.0.0.0:7000', advertise: '{}', dataDir: /nowhere, hostname: mail.sim.example,
               identity: {{certificate: {}, key: {}, ca: {}}},
               cluster: {{bootstrap: {}, peers: [{}], shards: {}, replicas: {}}},
-              lease: {}ms,
+              lease: {}ms, healing: {},
               raft: {{heartbeat: {}ms, electionMin: {}ms, electionMax: {}ms, keepEntries: {}}}}}",
             name(n),
             address(n),
@@ -69,6 +70,7 @@ impl Host {
             plan.shards,
             plan.replicas,
             plan.lease.as_millis(),
+            plan.heals,
             plan.heartbeat_ms,
             plan.election_min_ms,
             plan.election_max_ms,
@@ -106,6 +108,10 @@ impl Host {
                 if matches!(e, StoreError::Lost { .. }) {
                     return host.end(format!("the volume is refused: {e}"));
                 }
+                // The product judges a volume before it opens it, and the damage that it finds then ends no process.
+                if host.config.healing && host.disk.lock().lost_vote.is_some() {
+                    return;
+                }
                 note!("{} must die: {e}", host.name);
                 host.dying.store(true, Ordering::Relaxed);
             }),
@@ -114,9 +120,13 @@ impl Host {
             keys: Some(wrapping_keys()),
             ..Options::default()
         };
-        let store = match Store::open_on(Arc::new(engine), Arc::new(files), options) {
+        let engine = Arc::new(engine);
+        let files = Arc::new(files);
+        let open = || ready(Store::open_on(engine.clone(), files.clone(), options.clone()));
+        let opening = node::open_or_heal(&self.config, &self.identity, files.as_ref(), pending(), open);
+        let store = match Box::pin(opening).await {
             Ok(s) => Arc::new(s),
-            Err(e) => return self.end(format!("the volume is refused: {e}")),
+            Err(e) => return self.end(format!("the volume is refused: {e:#}")),
         };
         self.disk.opened();
         if let Some(pump) = store.pump() {

@@ -35,6 +35,8 @@ pub(crate) enum FaultKind {
     Split,
     /// A shard's leader stays dead while its successor purges the log. See [`Plan::outage`].
     Outage,
+    /// A node's stored vote is damaged, and no operator helps. See [`Plan::damage`].
+    Damage,
 }
 
 /// The kinds of fault that may be scheduled at any time.
@@ -120,6 +122,8 @@ pub(crate) struct Plan {
     pub(crate) timeout: Duration,
     /// Whether the power fails during the first snapshot installation on each volume.
     pub(crate) cuts_installs: bool,
+    /// Whether the nodes are configured to heal.
+    pub(crate) heals: bool,
 }
 
 /// The maximum skew of roughly synchronised clocks.
@@ -195,6 +199,7 @@ impl Plan {
             // Draw new random choices last, so that known seeds keep their earlier choices.
             short_timeout_every: *[0, 0, 4, 8].choose(&mut r).unwrap_or(&0),
             cuts_installs: false,
+            heals: false,
         };
         if r.random_bool(0.125) {
             plan.split();
@@ -206,7 +211,26 @@ impl Plan {
         if r.random_bool(0.25) {
             plan.outage(r.random());
         }
+        if r.random_bool(0.25) {
+            plan.damage(&mut r);
+        }
         plan
+    }
+
+    /// Damages a volume early in the storm, so that the other faults meet its healing. The `variant` adds
+    /// a power loss while it is set aside, or the damage of a second volume at the same moment.
+    fn damage(&mut self, r: &mut StdRng) {
+        self.heals = true;
+        self.faults.retain(|fault| fault.kind != FaultKind::Flip);
+        self.faults.push(Fault {
+            at: Duration::from_millis(r.random_range(0..2000)),
+            length: Duration::from_secs(6),
+            kind: FaultKind::Damage,
+            whom: r.random_range(0..60),
+            other: r.random_range(1..60),
+            variant: r.random(),
+        });
+        self.faults.sort_by_key(|fault| fault.at);
     }
 
     /// Begins the storm with a long outage of a leader, during which the other faults go on.

@@ -32,13 +32,16 @@ const NEEDED: [&str; 5] = [
 ];
 
 /// The further counters that must not be zero after `VERY_MANY` runs.
-const NEEDED_OF_VERY_MANY: [&str; 10] = [
+const NEEDED_OF_VERY_MANY: [&str; 13] = [
     "long outages of a leader",
     "relay kills",
     "links held",
     "storage aborts",
     "bits flipped",
     "damaged votes noticed at a start",
+    "volumes set aside",
+    "healings cut by a power loss",
+    "second volumes that stayed down",
     "snapshots installed",
     "installs cut by a power loss",
     "states compared between nodes",
@@ -84,6 +87,7 @@ impl Report {
         self.count("batches written", d.batches);
         self.count("bits flipped", d.flips + d.flips_before);
         self.count("received snapshots damaged", d.spoiled);
+        self.count("volumes set aside", d.set_aside);
     }
 
     pub(crate) fn mail(&mut self, c: &Counts) {

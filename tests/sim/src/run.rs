@@ -219,14 +219,14 @@ impl Simulation<'_> {
             let cut = host.disk.take_cut();
             let dying = host.take_dying();
             let ended = host.take_ended();
-            if cut {
-                self.report.count("installs cut by a power loss", 1);
+            if let Some(what) = cut {
+                self.report.count(what, 1);
             } else if dying {
                 // The product calls abort(3).
                 self.report.count("storage aborts", 1);
             }
-            let dying = dying || cut;
-            if (dying || ended.is_some()) && host.disk.lock().lost_vote {
+            let dying = dying || cut.is_some();
+            if (dying || ended.is_some()) && host.disk.lock().lost_vote.is_some() {
                 self.report.count("damaged votes noticed at a start", 1);
             }
             if dying {
@@ -324,6 +324,8 @@ impl Simulation<'_> {
         self.outside.busy.store(false, Ordering::Relaxed);
         let healed = self.sim.elapsed();
         self.regain_redundancy()?;
+        // Majorities were not checked since the damage of a volume that has now healed.
+        self.replaced |= self.plan.heals;
         let settled = self.until(RECOVERY_TIMEOUT, |s| {
             let open: Vec<_> = s.outside.ledger().open();
             open.iter().all(|(_, m)| m.ends_with("@hole.example"))

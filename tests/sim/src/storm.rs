@@ -17,6 +17,9 @@ const JOINS: Duration = Duration::from_secs(5);
 /// The time within which a starting node has checked its volume.
 const REFUSES: Duration = Duration::from_secs(1);
 
+/// The number of files that a node renames while it sets its volume aside.
+const RENAMES: u32 = 6;
+
 /// The number of messages that a shard gets during an outage, so that the dead node needs a snapshot.
 const OUTAGE_MESSAGES: u32 = 30;
 
@@ -30,6 +33,7 @@ enum ActiveFault {
     Disk(usize),
     Clock(String),
     Damaged(usize),
+    SecondDamage(usize),
 }
 
 /// The fault injector, with the faults that are currently active.
@@ -223,6 +227,21 @@ impl Storm {
                     self.damaged(s, fault, n, Duration::ZERO);
                 }
             }
+            FaultKind::Damage => {
+                let group = GroupId(fault.variant / 3 % (self.plan.shards + 1));
+                let leader = s.witness.leader(group).filter(|_| fault.other.is_multiple_of(2));
+                let n = leader.unwrap_or(n);
+                self.damage_vote(s, n, group);
+                match (fault.variant % 3, s.hosts.get(n)) {
+                    (0, Some(host)) => host.disk.lock().renames_left = 1 + fault.variant / 3 % RENAMES,
+                    (1, _) => {
+                        let second = (n + 1) % self.plan.nodes;
+                        self.damage_vote(s, second, GroupId::META);
+                        self.active_fault(fault, ActiveFault::SecondDamage(second));
+                    }
+                    _ => {}
+                }
+            }
             FaultKind::Clock => {
                 let host = self.any_host(fault.whom);
                 let max = self.plan.skew_ms;
@@ -236,6 +255,17 @@ impl Storm {
                 s.report.count("clocks set wrong", 1);
                 self.active_fault(fault, ActiveFault::Clock(host));
             }
+        }
+    }
+
+    /// Restarts a node with a damaged vote in `group`, or in group 0 if it has none there.
+    fn damage_vote(&self, s: &mut Simulation<'_>, n: usize, group: GroupId) {
+        s.down(n, Death::Kill);
+        if s.hosts.get(n).is_some_and(|host| host.disk.flip_vote(group) || host.disk.flip_vote(GroupId::META)) {
+            s.witness.steady(false);
+        }
+        if !self.down.contains(&n) {
+            s.up(n);
         }
     }
 
@@ -285,6 +315,17 @@ impl Storm {
                     return;
                 }
                 s.up(n);
+            }
+            // Unless the cluster could do without both volumes, nothing else would bring it back.
+            ActiveFault::SecondDamage(n) => {
+                if let Some(host) = s.hosts.get(n).cloned().filter(|host| host.disk.lock().lost_vote.is_some()) {
+                    s.report.count("second volumes that stayed down", 1);
+                    s.down(n, Death::Kill);
+                    host.disk.mend_vote();
+                    if !self.down.contains(&n) {
+                        s.up(n);
+                    }
+                }
             }
             ActiveFault::Clock(host) => clocks::skew(&host, 0),
         }

@@ -21,7 +21,7 @@ use aws_lc_rs::aead::{Aad, NONCE_LEN, Nonce};
 use sealane_volume_key::{Fingerprint, WrappingKey};
 use std::{io, ops::Range};
 
-const NAME: &str = "KEY";
+pub(crate) const NAME: &str = "KEY";
 const OFFSETS: [u64; 2] = [0, 4096];
 const MAGIC: &[u8] = b"SLDK\x01";
 const COMPLETE: usize = 5;

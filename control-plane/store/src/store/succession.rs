@@ -12,14 +12,12 @@ use crate::{
     files::OpenMode,
     layout::{META, MetaField, meta_key},
     log::{Applied, LogPosition, VoteRecord, encode_position, encode_vote},
+    markers::SUPERSEDED,
     salvage::apply_log,
     transaction::ApplyTxn,
 };
 use bytes::Bytes;
 use sealane_types::GroupId;
-
-/// Name of the marker file of a volume whose cluster has a later incarnation. It contains that id.
-const SUPERSEDED: &str = "SUPERSEDED";
 
 impl Store {
     /// Applies all entries of all logs, whether or not they are committed, and purges them.

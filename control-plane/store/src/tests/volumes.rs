@@ -347,6 +347,35 @@ fn scrubbing_ends(dir: &Path) {
 }
 
 #[test]
+fn a_volume_is_set_aside_whole_wherever_that_is_interrupted() {
+    for blocked in ["db", "high-water", "FORMAT", "DAMAGED"] {
+        let dir = tempfile::tempdir().unwrap();
+        let files = files::Directory(dir.path().to_owned());
+        let kept = dir.path().join(healing::KEPT_FOLDER);
+        with_cold_bodies(dir.path());
+        std::fs::write(dir.path().join("DAMAGED"), "a hole").unwrap();
+        let before: Vec<_> = contents(dir.path()).into_values().collect();
+        std::fs::write(dir.path().join("notes"), "of the operator").unwrap();
+        assert!(healing::may_set_aside(&files, &open_again(dir.path()).unwrap_err()).unwrap());
+
+        // Nothing can be renamed to a folder that is not empty.
+        healing::write_record(&files, b"next").unwrap();
+        files::Files::rename(&files, "HEALING", "SETTING-ASIDE").unwrap();
+        std::fs::create_dir_all(kept.join(blocked).join("obstacle")).unwrap();
+        assert!(healing::finish(&files).is_err() && healing::has_history(&files).unwrap());
+        std::fs::remove_dir_all(kept.join(blocked)).unwrap();
+
+        healing::finish(&files).unwrap();
+        assert!(contents(&kept).into_values().eq(before), "{blocked}");
+        assert_eq!(healing::read_record(&files).unwrap(), &b"next"[..]);
+        assert!(open(dir.path()).identity().unwrap().is_none() && dir.path().join("notes").exists());
+        // The next damaged volume takes the place of this one.
+        healing::set_aside(&files, b"later").unwrap();
+        assert!(kept.join("db").exists() && !kept.join("DAMAGED").exists());
+    }
+}
+
+#[test]
 fn an_emptied_replica_is_not_bound_by_its_earlier_acknowledgements() {
     let dir = tempfile::tempdir().unwrap();
     let s = open(dir.path());

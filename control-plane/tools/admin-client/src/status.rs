@@ -42,6 +42,8 @@ pub struct ClusterView {
     pub identity_expiries: Vec<(String, u64)>,
     /// Each node's id, the address at which it has answered, and the one that its configuration advertises.
     pub addresses: Vec<(u64, String, String)>,
+    /// The id of each node that keeps a damaged volume, and that volume.
+    pub kept_volumes: Vec<(u64, v1::KeptVolume)>,
     /// Those of `causes` that are about a node of another cluster.
     pub other_clusters: Vec<String>,
 }
@@ -62,6 +64,7 @@ pub async fn gather(cluster: &Cluster) -> Result<ClusterView, Unreachable> {
         lost_keys: survey.lost_keys(),
         identity_expiries: survey.identity_expiries(),
         addresses: survey.addresses(),
+        kept_volumes: survey.kept_volumes(),
         other_clusters: causes(&survey.of_other_clusters),
     })
 }

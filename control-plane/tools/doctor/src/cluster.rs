@@ -1,8 +1,8 @@
 //! Checks the health of the cluster, as its nodes report it.
 use super::{
-    Finding, advise, backups, bounce_surge, capacity, certified, clock_jumps, fail, held, identities, links,
-    lost_bounces, moved, next_hops, ok, relay_health, replicas, revoked, routes, runbook, stale_policy, suppression,
-    timestamps, under, warn, webhooks, zones,
+    Finding, advise, backups, bounce_surge, capacity, certified, clock_jumps, fail, held, identities, kept_volumes,
+    links, lost_bounces, moved, next_hops, ok, relay_health, replicas, revoked, routes, runbook, stale_policy,
+    suppression, timestamps, under, warn, webhooks, zones,
 };
 use sealane_admin_client::{
     nodes::describe,
@@ -131,6 +131,7 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
     appendix.extend(under(runbook::CLIENT_IDENTITY, identities::check_clients(&observations, now_ms())));
     appendix.extend(under(runbook::BACKUP, backups::check(&observations, snapshot.notices(), now_ms())));
     appendix.extend(under(runbook::BOUNCE_SURGE, surges));
+    appendix.extend(under(runbook::KEPT_VOLUME, kept_volumes::check(&view, members)));
     let is_complete = policy.is_some() && view.groups.iter().all(|group| group.quorum);
     ClusterReport { findings: all, policy, notices, is_complete, held_mail_gaps, relays, appendix }
 }
@@ -307,6 +308,7 @@ pub(crate) mod tests {
             lost_keys: Vec::new(),
             identity_expiries: Vec::new(),
             addresses: Vec::new(),
+            kept_volumes: Vec::new(),
             other_clusters: Vec::new(),
         }
     }

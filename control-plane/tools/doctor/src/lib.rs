@@ -25,6 +25,7 @@ mod dns;
 mod finding;
 mod held;
 mod identities;
+mod kept_volumes;
 mod links;
 mod look_ups;
 mod lost_bounces;

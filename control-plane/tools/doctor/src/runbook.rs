@@ -22,6 +22,7 @@ anchors! {
     DNS = "mail-lands-in-spam",
     HELD = "mail-is-held",
     IDENTITY = "an-identity-expires",
+    KEPT_VOLUME = "a-damaged-volume-was-set-aside",
     LOST_BOUNCE = "a-bounce-cannot-be-delivered",
     MOVED = "a-node-has-another-address",
     NODE = "a-node-is-down",

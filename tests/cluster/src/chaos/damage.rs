@@ -3,6 +3,7 @@
 //! Mail stays queued throughout, so any data that the damage destroys shows up as lost mail at the
 //! end.
 
+pub mod healing;
 mod volume_files;
 
 use std::fs;

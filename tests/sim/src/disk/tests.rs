@@ -101,7 +101,7 @@ fn p11_an_install_that_dies_at_any_step_is_finished_or_never_began() {
         let (staged, wanted) = received(&group);
         disk.lock().cuts_install = true;
         let died = group.install(staged, wanted.clone()).is_err();
-        assert_eq!(disk.take_cut(), died);
+        assert_eq!(disk.take_cut().is_some(), died);
         drop((group, to));
         // Retry, because the power may fail again during recovery.
         let again = (0..50).find_map(|_| open(&disk).ok()).unwrap();

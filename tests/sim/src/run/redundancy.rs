@@ -31,6 +31,10 @@ impl Simulation<'_> {
 
     /// Requires that every group commits, and that its replicas are in sync.
     pub(super) fn regain_redundancy(&mut self) -> anyhow::Result<()> {
+        self.require("INV-13: healing", IN_SYNC_TIMEOUT, |s| {
+            let damaged = s.hosts.iter().find(|host| host.disk.lock().lost_vote.is_some());
+            damaged.map_or(Ok(()), |host| Err(format!("{} still has its damaged volume", host.name)))
+        })?;
         self.probe_groups(0);
         self.require_in_sync("INV-13: after the faults")
     }

@@ -1,5 +1,5 @@
 //! Reads from the disks which replicas a group has, and how far each one is.
-use super::{Witness, live_record, node};
+use super::{Durable, Witness, live_record, node};
 use crate::disk::Disk;
 use prost::Message;
 use sealane_store::{
@@ -41,6 +41,24 @@ impl Witness {
         match voters.into_iter().find(lags) {
             Some(voter) => Err(format!("node {voter} lacks entry {index} of group {group}")),
             None => Ok(()),
+        }
+    }
+
+    /// Checks that the groups in which the node of `damaged` votes have their last committed entry on a
+    /// majority of intact disks.
+    pub(crate) fn check_dispensable(&self, damaged: &Disk) {
+        let disks = self.lock().disks.clone();
+        let groups: Vec<GroupId> = self.lock().committed.keys().copied().collect();
+        let Some(own) = node(damaged) else { return };
+        for group in groups {
+            let Some((at, voters)) = self.last_commit(group).filter(|(_, voters)| voters.contains(&own)) else {
+                continue;
+            };
+            let intact = disks.iter().filter(|disk| disk.lock().lost_vote.is_none());
+            let replicas = intact.filter_map(|disk| Durable::of(disk, group, at.index));
+            if replicas.filter(|d| voters.contains(&d.node) && d.holds(at)).count() * 2 <= voters.len() {
+                self.broken(format!("P22: node {own} set its volume aside, and group {group} needs it"));
+            }
         }
     }
 
