@@ -72,6 +72,8 @@ pub struct SenderKey {
     pub needed_version: u32,
     /// Whether the last relay of this mail died while it had the lease.
     pub is_suspect: bool,
+    /// Whether so many have died that no other suspect may share a relay with it.
+    pub is_tried_alone: bool,
     /// Whether this is bulk mail that the cluster writes itself.
     pub is_own_bulk: bool,
 }

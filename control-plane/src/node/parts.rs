@@ -6,7 +6,10 @@ use crate::{
     members::{leadership::LeaderAdvertisements, proposer::Proposer, reachability::Reachability},
     metrics::Metrics,
     policy_view::PolicyView,
-    queue::{deliver::ResultRecorder, dispatch::Dispatch},
+    queue::{
+        deliver::ResultRecorder,
+        dispatch::{DeathLimit, Dispatch},
+    },
     raft::{CheckedPeers, EffectBatch, Groups, Missed},
     search::SearchIndexes,
 };
@@ -64,7 +67,8 @@ impl MailPath {
             policy.clone(),
             metrics.clone(),
             common.config.lease.0,
-            NonZeroU32::new(common.config.hold_after_relay_deaths),
+            NonZeroU32::new(common.config.hold_after_relay_deaths)
+                .map(|deaths| DeathLimit { deaths, tries_alone: common.config.healing }),
         );
         Self {
             advertisements: LeaderAdvertisements::new(),

@@ -36,6 +36,7 @@ mod watched;
 mod words;
 
 pub(crate) use incarnations::StreamEnd;
+pub(crate) use suspects::DeathLimit;
 
 use crate::{
     metrics::Metrics,
@@ -57,7 +58,6 @@ use sealane_wire::{
     v1::{self, recipient_record::State, reply::Origin},
 };
 use std::{
-    num::NonZeroU32,
     sync::{Arc, Mutex, MutexGuard, atomic::AtomicU64},
     time::Duration,
 };
@@ -100,8 +100,8 @@ struct Shared {
     policy: PolicyView,
     metrics: Arc<Metrics>,
     lease: Duration,
-    /// Relay deaths after which a message is held; `None`: they are not counted.
-    max_deaths: Option<NonZeroU32>,
+    /// `None` if the deaths of relays are not counted.
+    death_limit: Option<DeathLimit>,
     incarnations: Mutex<Incarnations>,
     index: Mutex<Index>,
     holds: Mutex<Arc<Holds>>,
@@ -160,14 +160,14 @@ impl Dispatch {
         policy: PolicyView,
         metrics: Arc<Metrics>,
         lease: Duration,
-        max_deaths: Option<NonZeroU32>,
+        death_limit: Option<DeathLimit>,
     ) -> Self {
         Self(Arc::new(Shared {
             groups,
             policy,
             metrics,
             lease,
-            max_deaths,
+            death_limit,
             incarnations: Mutex::default(),
             index: Mutex::default(),
             holds: Mutex::default(),
@@ -208,6 +208,7 @@ impl Dispatch {
             now: self.now(),
             gaps: self.gaps(),
             lease_ms: self.lease_ms(),
+            death_limit: self.0.death_limit,
             longest: &longest,
             tls_lifetime: &|destination| policy.destinations().retry(destination).tls_lifetime_ms,
         })

@@ -121,6 +121,11 @@ impl Group {
         self.recorded_version().is_ok_and(|version| version >= sealane_wire::gates::BODY_CHECKSUM)
     }
 
+    /// Returns whether the recipients of a revoked lease may be given a pause.
+    pub(crate) fn takes_pauses(&self) -> bool {
+        self.recorded_version().is_ok_and(|version| version >= sealane_wire::gates::TRIES_ALONE)
+    }
+
     /// Records this build's cluster version in the log, once this node leads the group and all
     /// members support it. A later leader then need not ask a member that has since been lost.
     pub(crate) async fn record_cluster_version(&self) {

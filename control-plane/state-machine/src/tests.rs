@@ -202,7 +202,7 @@ fn only_the_current_epoch_counts() {
         Op::Release(v1::ReleaseOp {
             leases: vec![v1::LeaseRef { id: raw(1), epoch: first.epoch, until_ms: 0 }],
             expired: true,
-            holder_died: false,
+            ..Default::default()
         }),
         0,
     );
@@ -399,7 +399,7 @@ proptest! {
                         epoch: epoch(n) + if *stale { 5_000_000 } else { 0 },
                         until_ms: 0,
                     };
-                    (Op::Release(v1::ReleaseOp { leases: vec![l], expired: true, holder_died: false }), 0)
+                    (Op::Release(v1::ReleaseOp { leases: vec![l], expired: true, ..Default::default() }), 0)
                 }
             };
             let at = epoch(match &s { Do::Enqueue(n, _) | Do::Abort(n) | Do::Lease(n, _) | Do::Report(n, ..) | Do::Release(n, _) => n });

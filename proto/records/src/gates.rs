@@ -40,3 +40,5 @@ pub const DECISIONS: u32 = 18;
 pub const BODY_CHECKSUM: u32 = 18;
 /// Group 0 stores observations, and mail that waits for its recipient is not counted as deferred.
 pub const MONITORING: u32 = 19;
+/// The recipients of a revoked lease can be given a pause, after which they are tried alone.
+pub const TRIES_ALONE: u32 = 19;

@@ -8,7 +8,7 @@ use sealane_tests::cluster::Cluster;
 use sealane_tests::load::{self, ListenerKind};
 use sealane_tests::policy::{PASSWORD, SUBMITTER};
 use sealane_tests::sink::{Action, Rule, Stage};
-use sealane_tests::wait;
+use sealane_tests::{clocks, wait};
 use serde_json::Value;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -50,11 +50,8 @@ async fn doctor(cluster: &Cluster) -> Result<String> {
     Ok(report.to_string())
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_message_is_held_after_two_relay_deaths_until_it_is_released() -> Result<()> {
-    let builder = Cluster::builder().control_planes(1).relays(2);
-    let builder = builder.settings(|settings| "1s".clone_into(&mut settings.drain));
-    let mut cluster = builder.start().await?;
+/// Submits a message whose attempts hang at the next hop.
+async fn send_to_slow_sink(cluster: &Cluster) -> Result<()> {
     cluster.sink.script().add(Rule {
         stage: Stage::Rcpt,
         containing: String::new(),
@@ -68,6 +65,15 @@ async fn a_message_is_held_after_two_relay_deaths_until_it_is_released() -> Resu
     let reply = client.transaction("me@client.example", &to, content).await?;
     ensure!(reply.code == 250, "{reply}");
     client.quit().await;
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_is_held_after_two_relay_deaths_until_it_is_released() -> Result<()> {
+    let builder = Cluster::builder().control_planes(1).relays(2);
+    let builder = builder.settings(|settings| "1s".clone_into(&mut settings.drain));
+    let mut cluster = builder.start().await?;
+    send_to_slow_sink(&cluster).await?;
 
     // The drain timeout cuts the attempt off, and its lease expires.
     let stopped = holder(&cluster, 1, 0).await?;
@@ -99,5 +105,26 @@ async fn a_message_is_held_after_two_relay_deaths_until_it_is_released() -> Resu
     cluster.drained(TIMEOUT).await?;
     let delivered = cluster.sink.store().count()?;
     ensure!(delivered == 1, "delivered {delivered} times");
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_outlives_two_deaths_of_the_only_relay_in_a_cluster_that_heals() -> Result<()> {
+    let builder = Cluster::builder().control_planes(1).relays(1).settings(|settings| {
+        settings.clocks = true;
+        settings.control_lines.insert("control-plane-1".to_owned(), "healing: true\n".to_owned());
+    });
+    let mut cluster = builder.start().await?;
+    send_to_slow_sink(&cluster).await?;
+    for attempt in 1..=2 {
+        let relay = holder(&cluster, attempt, attempt - 1).await?;
+        cluster.kill(&relay)?;
+        cluster.start(&relay)?;
+    }
+    recipient(&cluster, "deferred", 2).await?;
+    cluster.sink.script().clear();
+    clocks::set(&cluster.layout.clock("control-plane-1"), 60)?;
+    cluster.drained(TIMEOUT).await?;
+    ensure!(cluster.sink.store().count()? == 1);
     cluster.pass()
 }

@@ -98,7 +98,7 @@ impl DeliverStreams {
 
 /// Releases leases that a relay has returned.
 pub(super) async fn release(shard: &Group, leases: Vec<v1::LeaseRef>) {
-    let op = Op::Release(v1::ReleaseOp { leases, expired: false, holder_died: false });
+    let op = Op::Release(v1::ReleaseOp { leases, expired: false, ..Default::default() });
     if let Err(e) = shard.propose(op, Bytes::new()).await {
         tracing::debug!(error = %e, "returned leases not released: they will expire");
     }

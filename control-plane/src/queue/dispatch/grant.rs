@@ -196,7 +196,7 @@ impl Grant {
         }
         if !unsent.is_empty() {
             // The stream closed before the relay got these leases, so release them at once.
-            let op = Op::Release(v1::ReleaseOp { leases: unsent, expired: false, holder_died: false });
+            let op = Op::Release(v1::ReleaseOp { leases: unsent, expired: false, ..Default::default() });
             let _ = self.group.propose(op, Bytes::new()).await;
         }
         reached

@@ -3,7 +3,7 @@
 //! The state machine only counts the deaths. The leader holds a message with the operator's
 //! command, and does so while the message is still leased, so that no other relay gets it in
 //! between.
-use super::{Dispatch, index::LeaseToRevoke};
+use super::{DeathLimit, Dispatch, index::LeaseToRevoke};
 use crate::raft::Group;
 use bytes::Bytes;
 use sealane_state_machine::queries::{self, StoredMessage};
@@ -11,7 +11,7 @@ use sealane_wire::{
     RELAY_DEATH_HOLD,
     v1::{self, command::Op, recipient_record::State},
 };
-use std::num::NonZeroU32;
+use std::collections::BTreeMap;
 
 /// The actor of these holds in the audit.
 const ACTOR: &str = "control-plane";
@@ -23,17 +23,14 @@ enum Verdict {
     Silent,
     /// The holder died, and that is counted.
     Died,
+    /// The holder died, and the message is tried alone after this pause, in milliseconds.
+    TryAlone(u64),
     /// The holder died, and this death reaches the limit, so the message is held with this reason.
     Hold(String),
 }
 
 /// Judges an expired lease. `died` tells whether the holder with that name is dead.
-fn verdict(
-    message: &StoredMessage,
-    lease: &LeaseToRevoke,
-    max_deaths: NonZeroU32,
-    died: impl Fn(&str) -> bool,
-) -> Verdict {
+fn verdict(message: &StoredMessage, lease: &LeaseToRevoke, limit: DeathLimit, died: impl Fn(&str) -> bool) -> Verdict {
     let leased = message
         .recipients
         .iter()
@@ -46,8 +43,11 @@ fn verdict(
     }
     let deaths = worst.dead_holders.saturating_add(1);
     // An existing hold keeps its reason.
-    if deaths < max_deaths.get() || !message.record.hold.is_empty() {
+    if deaths < limit.deaths.get() || !message.record.hold.is_empty() {
         return Verdict::Died;
+    }
+    if let Some(pause_ms) = limit.pause_ms(deaths) {
+        return Verdict::TryAlone(pause_ms);
     }
     Verdict::Hold(match deaths {
         1 => format!("a relay node {RELAY_DEATH_HOLD} ({})", worst.holder),
@@ -59,24 +59,26 @@ impl Dispatch {
     /// Revokes these leases. If that fails, the index reports them as expired again ten seconds
     /// later.
     pub(super) async fn revoke(self, group: Group, leases: Vec<LeaseToRevoke>) {
-        let mut silent = Vec::new();
-        let mut dead = Vec::new();
+        let mut releases: BTreeMap<(bool, u64), Vec<v1::LeaseRef>> = BTreeMap::new();
         for lease in &leases {
-            match self.judge(&group, lease) {
-                Verdict::Silent => silent.push(lease.reference()),
-                Verdict::Died => dead.push(lease.reference()),
-                Verdict::Hold(reason) => {
-                    if hold(&group, lease, reason).await {
-                        dead.push(lease.reference());
-                    }
+            let (holder_died, pause_ms) = match self.judge(&group, lease) {
+                Verdict::Silent => (false, 0),
+                Verdict::Died => (true, 0),
+                Verdict::TryAlone(pause_ms) => {
+                    tracing::warn!(message_id = %lease.id, pause_ms, "message will be tried alone: it may crash relay nodes");
+                    (true, pause_ms)
                 }
-            }
+                Verdict::Hold(reason) => {
+                    if !hold(&group, lease, reason).await {
+                        continue;
+                    }
+                    (true, 0)
+                }
+            };
+            releases.entry((holder_died, pause_ms)).or_default().push(lease.reference());
         }
-        for (leases, holder_died) in [(silent, false), (dead, true)] {
-            if leases.is_empty() {
-                continue;
-            }
-            let op = Op::Release(v1::ReleaseOp { leases, expired: true, holder_died });
+        for ((holder_died, pause_ms), leases) in releases {
+            let op = Op::Release(v1::ReleaseOp { leases, expired: true, holder_died, pause_ms });
             if let Err(e) = group.propose(op, Bytes::new()).await {
                 tracing::debug!(error = %e, "expired leases not released, will retry");
             }
@@ -86,16 +88,17 @@ impl Dispatch {
     }
 
     fn judge(&self, group: &Group, lease: &LeaseToRevoke) -> Verdict {
-        let Some(max_deaths) = self.0.max_deaths else {
+        let Some(mut limit) = self.0.death_limit else {
             return Verdict::Silent;
         };
+        limit.tries_alone &= group.takes_pauses();
         // An unreadable message is logged when it is read again after the release.
         let Ok(Some(message)) = queries::message(&group.store().reader(), lease.id) else {
             return Verdict::Silent;
         };
         let now = self.steady_ms();
         let died = |holder: &str| self.incarnations().died(holder, group.id(), lease.epoch, now);
-        verdict(&message, lease, max_deaths, died)
+        verdict(&message, lease, limit, died)
     }
 }
 
@@ -126,6 +129,10 @@ mod tests {
 
     /// The verdict on a lease of relay-1, after `earlier` deaths and a `change` of the message.
     fn judged(earlier: u32, max: u32, died: bool, change: fn(&mut StoredMessage)) -> Verdict {
+        judged_by(DeathLimit { deaths: max.try_into().expect("not 0"), tries_alone: false }, earlier, died, change)
+    }
+
+    fn judged_by(limit: DeathLimit, earlier: u32, died: bool, change: fn(&mut StoredMessage)) -> Verdict {
         let id = MessageId::from_slice(&[1; 16]).expect("16 bytes of shard 1");
         let mut message = StoredMessage {
             id,
@@ -142,8 +149,7 @@ mod tests {
         };
         change(&mut message);
         let lease = LeaseToRevoke { id, epoch: 7, until_ms: 50 };
-        let max = NonZeroU32::new(max).expect("not 0");
-        verdict(&message, &lease, max, |holder| died && holder == "relay-1")
+        verdict(&message, &lease, limit, |holder| died && holder == "relay-1")
     }
 
     #[test]
@@ -152,6 +158,15 @@ mod tests {
         assert_eq!(judged(1, 3, true, |_| {}), Verdict::Died);
         let reason = "2 relay nodes died while delivering it (last: relay-1)";
         assert_eq!(judged(1, 2, true, |_| {}), Verdict::Hold(reason.into()));
+    }
+
+    #[test]
+    fn a_message_is_tried_alone_three_times_after_growing_pauses_and_only_then_held() {
+        use Verdict::*;
+        let limit = DeathLimit { deaths: 2.try_into().expect("not 0"), tries_alone: true };
+        let held = Hold("5 relay nodes died while delivering it (last: relay-1)".into());
+        let expected = [Died, TryAlone(60_000), TryAlone(240_000), TryAlone(960_000), held];
+        assert_eq!([0, 1, 2, 3, 4].map(|earlier| judged_by(limit, earlier, true, |_| {})), expected);
     }
 
     #[test]

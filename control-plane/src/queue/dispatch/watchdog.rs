@@ -204,7 +204,7 @@ impl Dispatch {
                         continue;
                     };
                     let lease = v1::LeaseRef { id: Bytes::copy_from_slice(id.as_bytes()), epoch, until_ms };
-                    let op = Op::Release(v1::ReleaseOp { leases: vec![lease], expired: true, holder_died: false });
+                    let op = Op::Release(v1::ReleaseOp { leases: vec![lease], expired: true, ..Default::default() });
                     if let Err(e) = g.propose(op, Bytes::new()).await {
                         tracing::debug!(error = %e, "lease not taken back, will retry");
                     }

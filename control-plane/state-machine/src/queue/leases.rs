@@ -124,11 +124,11 @@ pub(crate) fn renew<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::RenewOp)
     })
 }
 
-/// Ends leases that a relay returned or that the leader revoked. The recipients are due again at
-/// once, unless the message is suspected of making relays go silent.
+/// Ends leases that a relay returned or that the leader revoked. The recipients are due again after
+/// the command's pause, unless the message is suspected of making relays go silent.
 pub(crate) fn release<T: WriteTables>(s: &mut ApplyContext<'_, T>, o: v1::ReleaseOp) -> Result<Answer, TableError> {
     each_leased(s, o.leases, |m, r, now| {
-        let mut due = now;
+        let mut due = now.saturating_add(o.pause_ms);
         if o.expired {
             r.lost_holders = r.lost_holders.saturating_add(1);
             r.dead_holders = r.dead_holders.saturating_add(u32::from(o.holder_died));

@@ -96,7 +96,7 @@ fn what_comes_after_a_clock_was_ahead_is_due_by_the_clock_that_is_right() {
         Op::Release(v1::ReleaseOp {
             leases: vec![v1::LeaseRef { id: raw(1), epoch, until_ms: 0 }],
             expired: true,
-            holder_died: false,
+            ..Default::default()
         }),
         0,
     );

@@ -66,7 +66,7 @@ fn no_field_is_added_to_a_command_without_a_new_cluster_version() {
     }
     assert_eq!(
         counts,
-        [372, 667, 10, 31, 215, 296, 235, 226, 13, 12, 74, 162, 123, 182, 11, 460, 56, 780, 106],
+        [372, 667, 10, 31, 215, 296, 235, 226, 13, 12, 74, 162, 123, 182, 11, 460, 56, 780, 107],
         "give the new field the option `since`, with an unreleased version: no other count ever changes"
     );
 }
@@ -102,8 +102,9 @@ fn what_an_older_node_would_leave_out_is_left_out_for_all() {
 
 #[test]
 fn the_lease_of_a_dead_relay_is_taken_back_during_an_upgrade_too() {
-    let release =
-        |holder_died| Op::Release(v1::ReleaseOp { leases: vec![v1::LeaseRef::default()], expired: true, holder_died });
+    let release = |holder_died| {
+        Op::Release(v1::ReleaseOp { leases: vec![v1::LeaseRef::default()], expired: true, holder_died, pause_ms: 0 })
+    };
     assert_eq!(cut(release(true)), Ok(release(false)));
     assert_eq!(cut_for(2, release(true)), Ok(release(false)));
     assert_eq!(cut_for(3, release(true)), Ok(release(true)));

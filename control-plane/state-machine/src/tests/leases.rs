@@ -42,7 +42,7 @@ fn enqueued(a: Answer) -> v1::Enqueued {
 
 fn release(n: u8, epoch: u64, expired: bool) -> Op {
     let leases = vec![v1::LeaseRef { id: raw(n), epoch, until_ms: 0 }];
-    Op::Release(v1::ReleaseOp { leases, expired, holder_died: false })
+    Op::Release(v1::ReleaseOp { leases, expired, ..Default::default() })
 }
 
 fn first(log: &Log, n: u8) -> v1::RecipientRecord {
@@ -304,8 +304,9 @@ fn a_lease_that_was_prolonged_is_not_taken_back_for_its_old_end() {
     // Renew under a clock that is behind. The deadline must change all the same.
     let renew = Op::Renew(v1::RenewOp { holder: "r".into(), until_ms: 1, leases: vec![reference(0)] });
     assert!(matches!(log.commit(renew, 0), Answer::Counted(c) if c.effective == 1));
-    let take_back =
-        |until_ms| Op::Release(v1::ReleaseOp { leases: vec![reference(until_ms)], expired: true, holder_died: false });
+    let take_back = |until_ms| {
+        Op::Release(v1::ReleaseOp { leases: vec![reference(until_ms)], expired: true, ..Default::default() })
+    };
     assert!(matches!(log.commit(take_back(before), 0), Answer::Counted(c) if c.effective == 0));
     assert_eq!(first(&log, 1).state(), State::Leased);
     let now = first(&log, 1).lease_until_ms;

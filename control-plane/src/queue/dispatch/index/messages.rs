@@ -6,7 +6,7 @@ use crate::{
     raft::EffectBatch,
 };
 use sealane_mutants::mutant;
-use sealane_scheduler::{BloomFilter, Limits, Mail, NewItem, Trouble, destination_domain};
+use sealane_scheduler::{BloomFilter, Limits, Mail, NewItem, SenderKey, Trouble, destination_domain};
 use sealane_state_machine::{Effect, queries::StoredMessage};
 use sealane_types::MessageId;
 use sealane_wire::v1::{self, recipient_record::State};
@@ -112,7 +112,8 @@ impl Index {
         let priority = envelope.map_or(0, |e| e.priority);
         let first = m.recipients.iter().all(|r| r.attempts == 0);
         let entry = m.record.entry.as_ref();
-        let sender = sender::key(m);
+        let is_tried_alone = m.recipients.iter().any(|r| r.state() == State::Waiting && at.pause_ms(r).is_some());
+        let sender = SenderKey { is_tried_alone, ..sender::key(m) };
         let traits = envelope.map(|e| routing::traits(e, &sender.submitter)).unwrap_or_default();
         let whole = NewItem {
             id: m.id,

@@ -2,7 +2,10 @@
 mod builds;
 
 use super::{relays::CLOCK_SAMPLE_LIFETIME_MS, *};
-use crate::{queue::dispatch::sender, raft::EffectBatch};
+use crate::{
+    queue::dispatch::{DeathLimit, sender},
+    raft::EffectBatch,
+};
 use sealane_runtime::clock::{Gaps, Now};
 use sealane_scheduler::{BloomFilter, Limit, Mail, SenderKey, Traits, WaitState, WorkItem};
 use sealane_state_machine::{Effect, queries::StoredMessage};
@@ -50,6 +53,7 @@ fn at(wall_ms: u64, steady_ms: u64) -> TimeContext<'static> {
         now: Now { wall_ms, steady_ms },
         gaps: Gaps::default(),
         lease_ms: 5_000,
+        death_limit: Some(DeathLimit { deaths: 2.try_into().expect("not 0"), tries_alone: true }),
         longest: &|_, attempts| u64::from(attempts > 0) * 60_000,
         tls_lifetime: &|_| HOUR,
     }
@@ -395,6 +399,42 @@ fn a_relay_gets_one_suspect_at_a_time_and_other_mail_is_not_delayed() {
     // The suspect of r2 has a slow destination, so r2 gets another only after the isolation time.
     assert_eq!(assign(&mut index, 1_999).0, "");
     assert_eq!(assign(&mut index, 2_000).0, "r2");
+}
+
+#[test]
+fn a_message_that_is_tried_alone_has_its_whole_pause_and_shares_its_relay_with_no_suspect() {
+    let mut index = built();
+    let add = |index: &mut Index, n: u8, dead_holders, due_ms| {
+        let state = State::Waiting.into();
+        let mut message =
+            stored(v1::RecipientRecord { state, attempts: 3, dead_holders, due_ms, ..Default::default() });
+        let mut raw = [1; 16];
+        raw[15] = n;
+        message.id = MessageId::from_slice(&raw).expect("16 bytes of shard 1");
+        index.replace(message.id, Some(&message), &at(0, 0));
+        message.id
+    };
+    let finish = |index: &mut Index, id| {
+        index.settle(GroupId(1), &[id]);
+        index.replace(id, None, &at(0, 0));
+    };
+    let leases = |index: &mut Index, seconds: u64| {
+        index.scheduler.limits_changed();
+        leases_at(index, seconds * 1000)
+    };
+    // This pause is longer than the destination's retry delay.
+    let alone = add(&mut index, 1, 3, 240_000);
+    assert_eq!(leases(&mut index, 200), 0);
+    let slow = add(&mut index, 2, 1, 0);
+    assert_eq!([230, 240].map(|second| leases(&mut index, second)), [1, 0]);
+    finish(&mut index, slow);
+    assert_eq!(leases(&mut index, 241), 1);
+    add(&mut index, 3, 1, 0);
+    assert_eq!(leases(&mut index, 300), 0);
+    add(&mut index, 4, 0, 0);
+    assert_eq!(leases(&mut index, 301), 1, "other mail is not delayed");
+    finish(&mut index, alone);
+    assert_eq!(leases(&mut index, 302), 1);
 }
 
 #[test]

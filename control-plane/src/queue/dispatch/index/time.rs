@@ -1,4 +1,5 @@
 //! The conversion of stored times, which come from the leaders' wall clocks, to the monotonic clock.
+use crate::queue::dispatch::DeathLimit;
 use sealane_runtime::clock::{Gaps, Now};
 use sealane_wire::v1;
 
@@ -9,6 +10,7 @@ pub(crate) struct TimeContext<'a> {
     pub(crate) gaps: Gaps,
     /// The duration of a lease in milliseconds, which is the same on all nodes.
     pub(crate) lease_ms: u64,
+    pub(crate) death_limit: Option<DeathLimit>,
     /// Returns the longest retry delay for a destination after a given number of attempts, in
     /// milliseconds.
     pub(crate) longest: &'a dyn Fn(&str, u32) -> u64,
@@ -22,8 +24,13 @@ impl TimeContext<'_> {
     fn longest(&self, destination: &str, r: &v1::RecipientRecord, release_at_ms: u64) -> u64 {
         match r.attempts {
             0 => release_at_ms.saturating_sub(self.now.wall_ms),
-            n => (self.longest)(destination, n),
+            n => (self.longest)(destination, n).max(self.pause_ms(r).unwrap_or(0)),
         }
+    }
+
+    /// Returns the pause before a recipient's next attempt in milliseconds, if it is to be tried alone.
+    pub(super) fn pause_ms(&self, r: &v1::RecipientRecord) -> Option<u64> {
+        self.death_limit?.pause_ms(r.dead_holders)
     }
 
     /// Returns a recipient's remaining wait in milliseconds. It is capped at `longest`, in case a

@@ -73,7 +73,7 @@ pub(super) fn op(s: &Do, model: &Model, dsn_id: &mut u8) -> (Op, usize) {
             (Op::Renew(v1::RenewOp { holder: holder.into(), until_ms: model.now + 900, leases }), 0)
         }
         Do::Release { n, stale, expired } => {
-            (Op::Release(v1::ReleaseOp { leases: reference(*n, *stale), expired: *expired, holder_died: false }), 0)
+            (Op::Release(v1::ReleaseOp { leases: reference(*n, *stale), expired: *expired, ..Default::default() }), 0)
         }
         Do::Retry { n } => (Op::Retry(v1::RetryOp { ids: vec![raw(*n)], actor: "someone".into() }), 0),
         Do::Hold { n, on } => (
