@@ -99,6 +99,7 @@ cluster:
       # listeners: { https: true }
       # Any other field of the relay nodes' configuration: see docs/kubernetes-configuration.md.
       # config:
+      #   systemRoots: true # also trust the CAs that podTemplate mounts at /etc/ssl/certs
       #   login:
       #     clientCa: { secretKeyRef: { name: client-ca, key: ca.crt } }
       # podTemplate:

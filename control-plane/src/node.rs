@@ -28,7 +28,7 @@ use sealane_runtime::{
     http,
     identity::Identity,
     public_files::{self, PublicFiles},
-    shutdown, telemetry,
+    server_trust, shutdown, telemetry,
     world::Listener,
 };
 use sealane_store::{NodeIdentity, Options, Store, WrappingKeys, files::Directory};
@@ -62,6 +62,7 @@ const SLOW_OPEN_INTERVAL: Duration = Duration::from_secs(60);
 pub async fn run(config: ControlPlaneConfig) -> anyhow::Result<()> {
     let stop = shutdown::token();
     let identity = Identity::load(&config.identity).context("identity")?;
+    server_trust::use_system_roots(config.system_roots);
     let guard = telemetry::init("control-plane", &config.name, &config.telemetry)?;
     let renewing = tokio::spawn(identity.clone().keep());
     let result = Box::pin(serve(&config, identity, stop)).await;

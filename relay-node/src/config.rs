@@ -7,7 +7,7 @@ use sealane_config::{ConfigError, blame};
 use sealane_mail_checks::{Hook, PolicyService};
 use sealane_runtime::{
     pem,
-    server_trust::{Roots, ServerTrust},
+    server_trust::{Roots, ServerTrust, built_in_roots},
 };
 use sealane_sasl::KeySet;
 use std::{fmt::Display, path::Path};
@@ -16,9 +16,14 @@ pub(crate) fn in_file<T>(field: &str, path: &Path, result: Result<T, impl Displa
     result.map_err(|e| ConfigError::field(field, format!("{}: {e:#}", path.display())))
 }
 
-/// Returns the trust anchors for other servers' certificates: Mozilla's roots and `trustedCas`.
-pub(crate) fn roots(config: &RelayNodeConfig) -> Result<RootCertStore, ConfigError> {
-    let mut roots = RootCertStore::from_iter(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
+/// Returns the trust anchors for the servers that this relay connects to.
+pub(crate) fn roots(config: &RelayNodeConfig) -> Result<Roots, ConfigError> {
+    fixed_roots(config).map(Roots::with_system)
+}
+
+/// Returns Mozilla's roots and `trustedCas`. Only these can vouch for a tenant's provider, which is a client.
+pub(crate) fn fixed_roots(config: &RelayNodeConfig) -> Result<RootCertStore, ConfigError> {
+    let mut roots = built_in_roots();
     if let Some(path) = &config.trusted_cas {
         let bytes = in_file("trustedCas", path, std::fs::read(path))?;
         for certificate in in_file("trustedCas", path, pem::certificates(&bytes))? {
@@ -30,7 +35,7 @@ pub(crate) fn roots(config: &RelayNodeConfig) -> Result<RootCertStore, ConfigErr
 
 /// Returns the trust anchors for connections to the ACME CA.
 pub(crate) fn acme_roots(acme: &AcmeConfig, config: &RelayNodeConfig) -> Result<Roots, ConfigError> {
-    let roots = Roots::from(roots(config)?);
+    let roots = roots(config)?;
     match &acme.ca {
         Some(path) => blame("certificate.acme.ca", roots.with_file(path)),
         None => Ok(roots),
@@ -50,7 +55,7 @@ pub(crate) struct Hooks {
 
 /// Builds the hooks.
 pub(crate) fn hooks(config: &RelayNodeConfig) -> Result<Hooks, ConfigError> {
-    let usual = Roots::from(roots(config)?);
+    let usual = roots(config)?;
     let mut hooks = Hooks::default();
     for hook in &config.checks.hooks {
         let roots = match &hook.tls.ca {

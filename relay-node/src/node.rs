@@ -21,7 +21,7 @@ use certificates::OwnCertificates;
 use cluster::Cluster;
 use listeners::Listeners;
 use prometheus_client::registry::Registry;
-use sealane_runtime::{http, identity::Identity, shutdown, telemetry};
+use sealane_runtime::{http, identity::Identity, server_trust, shutdown, telemetry};
 use services::{Metrics, Services};
 use std::{sync::Arc, time::Duration};
 use tasks::Tasks;
@@ -38,6 +38,7 @@ const CERTIFICATE_TIMEOUT: Duration = Duration::from_secs(5);
 pub async fn run(config: RelayNodeConfig) -> anyhow::Result<()> {
     let stop = shutdown::token();
     let identity = Identity::load(&config.identity).context("identity")?;
+    server_trust::use_system_roots(config.system_roots);
     let guard = telemetry::init("relay-node", &config.name, &config.telemetry)?;
     let result = Box::pin(serve(&config, identity, stop)).await;
     // This blocks for at most two seconds, which is harmless because nothing else is running any

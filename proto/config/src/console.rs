@@ -55,6 +55,10 @@ pub struct ConsoleConfig {
     pub name_server: Option<SocketAddr>,
     /// The address of a plain HTTP listener for `/livez`, `/readyz` and `/metrics`.
     pub metrics_listen: Option<SocketAddr>,
+    /// Whether the operating system's CAs are trusted for servers too. Changes to them need no restart. See
+    /// docs/configuration.md#trusted-cas. Default: `false`.
+    #[serde(default)]
+    pub system_roots: bool,
     /// The log, as for the other processes. See docs/telemetry.md.
     #[serde(default)]
     pub telemetry: TelemetryConfig,

@@ -63,6 +63,10 @@ pub struct ControlPlaneConfig {
     /// the same on all nodes. Default: `false`. See docs/operations.md#a-node-heals-itself.
     #[serde(default)]
     pub healing: bool,
+    /// Whether the operating system's CAs are trusted for servers too. Changes to them need no restart. See
+    /// docs/configuration.md#trusted-cas. Default: `false`.
+    #[serde(default)]
+    pub system_roots: bool,
     /// The log, and the export to an OpenTelemetry collector. See docs/telemetry.md.
     #[serde(default)]
     pub telemetry: TelemetryConfig,

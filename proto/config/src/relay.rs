@@ -96,6 +96,10 @@ pub struct RelayNodeConfig {
     /// addition to Mozilla's.
     #[serde(default)]
     pub trusted_cas: Option<PathBuf>,
+    /// Whether the operating system's CAs are trusted for servers too. Changes to them need no restart. See
+    /// docs/configuration.md#trusted-cas. Default: `false`.
+    #[serde(default)]
+    pub system_roots: bool,
     /// Whether MX records may point to private, loopback and link-local addresses. If not, such
     /// mail is bounced (5.4.4). Routes may always use them. Default: `false`.
     #[serde(default)]

@@ -8,9 +8,12 @@
 //!   sections 1.8 and 6.6.2), so it needs no subjectAltName. This grants nothing extra: as a root,
 //!   its key could sign a certificate for any name.
 //! - Its public key is pinned.
+mod system;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests;
+
+pub use system::use_system_roots;
 
 use crate::{identity, pem};
 use anyhow::Context;
@@ -46,6 +49,8 @@ pub struct Roots {
     store: Arc<RootCertStore>,
     /// The anchors that were configured for this peer, which may be its own certificates.
     listed: Vec<CertificateDer<'static>>,
+    /// Whether the system's CAs count too, in a process that [uses them](use_system_roots).
+    is_public: bool,
 }
 
 impl Default for Roots {
@@ -58,14 +63,24 @@ impl From<RootCertStore> for Roots {
     fn from(store: RootCertStore) -> Self {
         let store = Arc::new(store);
         let listed = Vec::new();
-        Self { store, listed }
+        Self { store, listed, is_public: false }
     }
 }
 
+/// Returns Mozilla's roots as they were when this program was built.
+pub fn built_in_roots() -> RootCertStore {
+    RootCertStore::from_iter(webpki_roots::TLS_SERVER_ROOTS.iter().cloned())
+}
+
 impl Roots {
-    /// Returns Mozilla's roots.
+    /// Returns Mozilla's roots, and the system's if this process [uses them](use_system_roots).
     pub fn public() -> Self {
-        RootCertStore::from_iter(webpki_roots::TLS_SERVER_ROOTS.iter().cloned()).into()
+        Self::with_system(built_in_roots())
+    }
+
+    /// Like [`Self::public`], with `store` in place of Mozilla's roots.
+    pub fn with_system(store: RootCertStore) -> Self {
+        Self { is_public: true, ..store.into() }
     }
 
     /// Adds CAs, or a server's own certificates.
@@ -107,7 +122,13 @@ impl Roots {
             };
         }
         let own = ParsedCertificate::try_from(own)?;
-        verify_server_cert_signed_by_trust_anchor(&own, &self.store, intermediates, now, ALGORITHMS.all)?;
+        let verify_chain = |store: &RootCertStore| {
+            verify_server_cert_signed_by_trust_anchor(&own, store, intermediates, now, ALGORITHMS.all)
+        };
+        verify_chain(&self.store).or_else(|error| match self.is_public.then(system::roots).flatten() {
+            Some(system) => verify_chain(&system).map_err(|second| more_exact(error, second)),
+            None => Err(error),
+        })?;
         for name in names {
             match verify_server_name(&own, name) {
                 Ok(()) => return Ok(name),
@@ -116,6 +137,11 @@ impl Roots {
         }
         Err(error)
     }
+}
+
+/// Returns the error of the store that knows the issuer, if one does.
+fn more_exact(first: Error, second: Error) -> Error {
+    if first == CertificateError::UnknownIssuer.into() { second } else { first }
 }
 
 /// Returns whether the public key of a certificate has one of the SHA-256 digests in `pins`, or `None`

@@ -6,7 +6,7 @@ use crate::{
     metrics::DirectoryMetrics,
 };
 use moka::{policy::EvictionPolicy, sync::Cache};
-use rustls::{ClientConfig, RootCertStore};
+use rustls::ClientConfig;
 use sealane_policy::{
     AcceptedRecipient, Directory, DirectoryAnswer, DirectoryAnswers, DirectoryPaths, DirectoryQuestion, Expansion,
     ListenerRole, Members, PolicySnapshot,
@@ -61,13 +61,13 @@ impl fmt::Debug for Directories {
 impl Default for Directories {
     /// Trusts only the CAs that documents name, and publishes no metrics.
     fn default() -> Self {
-        Self::new(RootCertStore::empty(), DirectoryMetrics::default())
+        Self::new(Roots::default(), DirectoryMetrics::default())
     }
 }
 
 impl Directories {
     /// Trusts `roots` for each directory that has no `tls.rootsPem`.
-    pub fn new(roots: RootCertStore, metrics: DirectoryMetrics) -> Self {
+    pub fn new(roots: impl Into<Roots>, metrics: DirectoryMetrics) -> Self {
         let clients = Cache::builder().max_capacity(MAX_CLIENTS);
         let clients = clients.eviction_policy(EvictionPolicy::lru());
         Self { roots: roots.into(), metrics, clients: clients.time_to_idle(MAX_UNUSED).build() }

@@ -46,7 +46,7 @@ impl IngressContext {
         Ok(Self {
             acceptor,
             authenticator,
-            public_cas: ClientCaVerifier::with_roots(crate::config::roots(config)?)?,
+            public_cas: ClientCaVerifier::with_roots(crate::config::fixed_roots(config)?)?,
             limits: config.sessions.clone(),
             drain_timeout: config.drain_timeout.0,
             tls,

@@ -190,6 +190,7 @@ impl Relay {
 
         let mut config = RelayNodeConfig {
             trusted_cas: None,
+            system_roots: false,
             name: "relay-1".into(),
             hostname: "relay.example".into(),
             listeners,

@@ -11,9 +11,8 @@ use crate::{
 };
 use anyhow::Context;
 use prometheus_client::registry::Registry;
-use rustls::RootCertStore;
 use sealane_client::AcmeClient;
-use sealane_runtime::{identity::Identity, reload::Live};
+use sealane_runtime::{identity::Identity, reload::Live, server_trust::Roots};
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -77,7 +76,7 @@ impl OwnCertificates {
     }
 
     /// Returns the connector for outbound TLS, which shows these certificates to servers that ask.
-    pub(super) fn connector(&self, roots: RootCertStore) -> TlsConnector {
+    pub(super) fn connector(&self, roots: Roots) -> TlsConnector {
         let public = self.public.clone();
         let listed = self.public.clone();
         TlsConnector::with_roots(roots)

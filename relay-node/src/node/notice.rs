@@ -35,6 +35,7 @@ pub async fn deliver_notice(config: RelayNodeConfig) -> anyhow::Result<()> {
     let mut input = Vec::new();
     std::io::stdin().take(MAX_INPUT_BYTES).read_to_end(&mut input).context("standard input")?;
     let notice = v1::DirectNotice::decode(input.as_slice()).context("standard input")?;
+    sealane_runtime::server_trust::use_system_roots(config.system_roots);
     let Internet { roots, resolver, .. } = Internet::new(&config, Arc::new(NoCache))?;
     let tls = TlsConnector::with_roots(roots);
     let delivery = Box::pin(direct::deliver(&notice, &resolver, tls, config.hostname, config.delivery));

@@ -25,11 +25,11 @@ use crate::{
 };
 use anyhow::Context;
 use prometheus_client::registry::Registry;
-use rustls::RootCertStore;
 use sealane_client::{
     CoordinatorClient, DeliverClient, HealthClient, MonitoringClient, RefusalClient, ThrottleClient, UsageClient,
 };
 use sealane_directory::{Directories, DirectoryMetrics};
+use sealane_runtime::server_trust::Roots;
 use std::sync::Arc;
 
 pub(super) struct Metrics {
@@ -164,7 +164,7 @@ impl Services {
 
 /// How a relay reaches DNS and the web, and whose certificates it trusts.
 pub(super) struct Internet {
-    pub(super) roots: RootCertStore,
+    pub(super) roots: Roots,
     web: WebClient,
     pub(super) resolver: Arc<Resolver>,
 }

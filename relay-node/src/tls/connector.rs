@@ -4,7 +4,7 @@ use super::{
     peer_certificate::UsageWarning, tls_facts,
 };
 use rustls::{
-    ClientConfig, Error, NamedGroup, RootCertStore, SignatureScheme, SupportedProtocolVersion,
+    ClientConfig, Error, NamedGroup, SignatureScheme, SupportedProtocolVersion,
     client::{ResolvesClientCert, Resumption},
     crypto::CryptoProvider,
     pki_types::{ServerName, UnixTime},
@@ -14,7 +14,7 @@ use rustls::{
 use sealane_runtime::{
     identity,
     reload::Live,
-    server_trust::{ServerTrust, server_name},
+    server_trust::{Roots, ServerTrust, server_name},
 };
 use sealane_types::TlsFacts;
 use std::{
@@ -36,7 +36,7 @@ pub(crate) const SMTPS_RELAY: &[u8] = b"x-smtps-relay/1";
 pub struct TlsConnector {
     config: Arc<ClientConfig>,
     verifiers: CertificateVerifiers,
-    roots: Arc<RootCertStore>,
+    roots: Roots,
     /// Our client certificate, for servers that request one.
     own: Option<ClientCertificate>,
     /// The certificate that replaces `own` at the TLS level `peer`.
@@ -63,11 +63,12 @@ impl std::fmt::Debug for TlsConnector {
 }
 
 impl TlsConnector {
-    /// Creates a connector that uses `roots` for WebPKI validation. The store must not be empty.
-    pub fn with_roots(roots: RootCertStore) -> Self {
+    /// Creates a connector that uses `roots` for WebPKI validation.
+    pub fn with_roots(roots: impl Into<Roots>) -> Self {
+        let roots = roots.into();
         Self {
             config: Arc::new(config(&[&version::TLS13, &version::TLS12])),
-            roots: Arc::new(roots.clone()),
+            roots: roots.clone(),
             verifiers: CertificateVerifiers::new(identity::provider(), roots),
             own: None,
             for_peers: None,
@@ -130,7 +131,7 @@ impl TlsConnector {
     }
 
     /// Returns the roots for WebPKI validation.
-    pub(crate) fn roots(&self) -> &RootCertStore {
+    pub(crate) fn roots(&self) -> &Roots {
         &self.roots
     }
 

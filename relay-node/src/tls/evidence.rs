@@ -1,7 +1,6 @@
 //! Validates a server's certificate chain after the handshake.
 use super::{CertificateFault::Other, CertificateRequirement, Rejection, reason::reason};
 use rustls::{
-    RootCertStore,
     crypto::CryptoProvider,
     pki_types::{CertificateDer, ServerName, UnixTime},
 };
@@ -30,7 +29,7 @@ pub struct CertificateEvidence {
 
 impl CertificateVerifiers {
     /// Creates the verifiers, with `roots` as the trust anchors for WebPKI validation.
-    pub fn new(provider: Arc<CryptoProvider>, roots: RootCertStore) -> Self {
+    pub fn new(provider: Arc<CryptoProvider>, roots: impl Into<Roots>) -> Self {
         let webpki = roots.into();
         Self { provider, webpki }
     }

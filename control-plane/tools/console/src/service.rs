@@ -8,7 +8,9 @@ use crate::{
 };
 use anyhow::Context;
 use prometheus_client::registry::Registry;
-use sealane_runtime::{grpc, http, https::server::WebServer, identity::Identity, panics, telemetry, world::Listener};
+use sealane_runtime::{
+    grpc, http, https::server::WebServer, identity::Identity, panics, server_trust, telemetry, world::Listener,
+};
 use std::sync::Arc;
 use tokio::{net::TcpListener, sync::watch, task::JoinSet};
 use tokio_util::sync::CancellationToken;
@@ -16,6 +18,7 @@ use tokio_util::sync::CancellationToken;
 /// Starts the log, and serves the console until `stop` is cancelled.
 pub async fn run_service(config: ConsoleConfig, stop: CancellationToken) -> anyhow::Result<()> {
     let identity = Identity::load(&config.identity).context("identity")?;
+    server_trust::use_system_roots(config.system_roots);
     let telemetry = telemetry::init("console", &identity.workload().name, &config.telemetry)?;
     let result = Box::pin(serve(config, identity, stop)).await;
     telemetry.shutdown();

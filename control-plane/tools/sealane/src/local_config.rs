@@ -123,6 +123,12 @@ impl Certificates {
     }
 }
 
+/// Makes this command trust the operating system's CAs if one of the nodes with these configuration files does.
+pub(crate) fn follow_system_roots(files: [&Path; 2]) {
+    let is_set = |file| read::<serde_json::Value>(file).is_ok_and(|fields| fields["systemRoots"] == true);
+    sealane_runtime::server_trust::use_system_roots(files.into_iter().any(is_set));
+}
+
 /// Maximum size of a configuration file, in bytes.
 const MAX_FILE_BYTES: usize = 16 << 20;
 

@@ -29,6 +29,9 @@ pub(crate) struct Config {
     pub(crate) login: Option<Credentials>,
     #[serde(default)]
     pub(crate) tls: Tls,
+    /// Whether the operating system's CAs are trusted too.
+    #[serde(default)]
+    pub(crate) system_roots: bool,
     /// The addresses that each account may use besides its own. Without an entry, root may use all.
     #[serde(default)]
     pub(crate) senders: BTreeMap<String, Vec<SenderPattern>>,

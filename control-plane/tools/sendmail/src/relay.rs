@@ -4,7 +4,7 @@ use crate::{
     envelope::{Message, describe},
 };
 use bytes::BytesMut;
-use sealane_runtime::server_trust::{Roots, ServerTrust, server_name};
+use sealane_runtime::server_trust::{Roots, ServerTrust, server_name, use_system_roots};
 use sealane_smtp::client::{Action, ClientConfig, ClientSession, DotStuffer, Failure, PeerKind, RecipientOutcome};
 use std::{io, sync::Arc, time::Duration};
 use tokio::{
@@ -38,6 +38,7 @@ enum Pause {
 impl Connection {
     /// Connects and logs in to the first relay with which that succeeds. The error has the reason for each.
     pub(crate) async fn open(config: &Config, hostname: &str) -> Result<Self, String> {
+        use_system_roots(config.system_roots);
         // The file is read for each connection, because it may be a certificate that is renewed.
         let roots = match config.tls.trusted_cas.clone() {
             Some(file) => crate::spool::blocking(move || Roots::public().with_file(&file))

@@ -58,3 +58,19 @@ fn names_replace_the_host_and_a_malformed_one_trusts_nobody() {
     }
     assert!(!accepts(&Roots::public().into(), &issued, "dc.example"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_system_store_is_read_again_and_only_its_cas_count() {
+    let folder = tempfile::tempdir().unwrap();
+    let path = folder.path().to_owned();
+    let store = system::SystemStore::new(move || rustls_native_certs::load_certs_from_paths(None, Some(&path)));
+    assert!(store.current().is_empty());
+    let authority = Authority::new();
+    std::fs::write(folder.path().join("firm.pem"), &authority.pem).unwrap();
+    std::fs::write(folder.path().join("own.pem"), Issued::self_signed(&["a.example"], |_| {}).certificate).unwrap();
+    tokio::time::advance(std::time::Duration::from_secs(5)).await;
+    assert_eq!(store.current().roots, authority.roots.roots);
+    std::fs::remove_file(folder.path().join("firm.pem")).unwrap();
+    tokio::time::advance(std::time::Duration::from_secs(5)).await;
+    assert!(store.current().is_empty());
+}

@@ -5,8 +5,7 @@ mod state;
 
 use crate::memory::cache;
 use moka::sync::Cache;
-use rustls::RootCertStore;
-use sealane_runtime::https;
+use sealane_runtime::{https, server_trust::Roots};
 use sealane_wire::v1::OauthClient;
 use state::TokenState;
 use std::{fmt, sync::Arc};
@@ -32,7 +31,7 @@ impl fmt::Debug for AccessTokens {
 
 impl AccessTokens {
     /// Creates an empty cache. Token endpoints must have a certificate from one of `roots`.
-    pub(crate) fn new(roots: RootCertStore) -> Self {
+    pub(crate) fn new(roots: Roots) -> Self {
         Self { clients: cache::lru(MAX_CLIENTS), https: https::Client::with_roots(roots) }
     }
 

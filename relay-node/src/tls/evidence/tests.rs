@@ -19,7 +19,7 @@ fn verified(own: &str, roots: &str, names: &[&str], year: u64) -> String {
     let chain = pem::certificates(own.as_bytes()).unwrap();
     let names: Vec<_> = names.iter().map(|n| (*n).to_owned()).collect();
     let requirement = CertificateRequirement::secure(&names, roots, "mx.example").unwrap();
-    let webpki = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
+    let webpki = sealane_runtime::server_trust::built_in_roots();
     let now = Duration::from_secs((year - 1970) * 31_556_952);
     let evidence = CertificateVerifiers::new(identity::provider(), webpki).examine(
         &chain,

@@ -35,6 +35,7 @@ fn control_config(spec: &Value) -> Value {
 fn a_reference_becomes_a_path_and_only_its_key_is_mounted() {
     let mut spec = minimal();
     spec["relay"]["config"] = json!({
+        "systemRoots": true,
         "trustedCas": {"secretKeyRef": {"name": "cas.example", "key": "servers.crt"}},
         "login": {
             "clientCa": {"secretKeyRef": {"name": "cas.example", "key": "clients.crt"}},
@@ -42,6 +43,7 @@ fn a_reference_becomes_a_path_and_only_its_key_is_mounted() {
         },
     });
     let config = relay_config(&spec);
+    assert_eq!(config["systemRoots"], true);
     assert_eq!(config["trustedCas"], "/etc/sealane/secrets/cas.example/servers.crt");
     assert_eq!(config["login"]["issuers"][0]["keys"], "/etc/sealane/configmaps/id/jwks");
     let pod = &built(&spec, "Deployment/mail-relay")["spec"]["template"]["spec"];

@@ -8,7 +8,7 @@ use hyper::{
     body::Bytes,
     header::{CONTENT_TYPE, HOST},
 };
-use rustls::RootCertStore;
+use sealane_runtime::server_trust::Roots;
 use sealane_runtime::{
     https::{self, Route, Server},
     world,
@@ -60,7 +60,7 @@ pub struct WebClient {
 
 impl WebClient {
     /// Creates a client that trusts the CAs in `roots`, and fetches from `port`.
-    pub fn new(roots: RootCertStore, guard: AddressGuard, port: u16) -> Self {
+    pub fn new(roots: impl Into<Roots>, guard: AddressGuard, port: u16) -> Self {
         let https = https::Client::with_roots(roots);
         Self { https, guard, port }
     }

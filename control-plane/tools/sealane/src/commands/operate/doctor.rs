@@ -71,6 +71,7 @@ pub(crate) async fn run(args: &DoctorArgs, connection: &Connection, output: Outp
 
 /// Runs all checks, and adds their findings to `all`.
 pub(super) async fn examine(args: &CheckArgs, connection: &Connection, all: &mut Report) -> Examination {
+    local_config::follow_system_roots([&args.control_plane, &args.relay_node]);
     let control = configured::<local_config::ControlPlaneConfig>(&args.control_plane, all);
     let relay = configured::<local_config::RelayConfig>(&args.relay_node, all);
     if let Some(control) = &control {

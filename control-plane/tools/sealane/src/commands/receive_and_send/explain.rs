@@ -8,7 +8,6 @@ use crate::{
 use anyhow::Context;
 use clap::{Args, Subcommand};
 use futures_util::future::BoxFuture;
-use rustls::RootCertStore;
 use sealane_next_hop::{
     AddressGuard, Dnssec, PRIVATE_ZONES, ResolveError, Resolved, Resolver, ResolverOptions, StaticRoute, anchors,
     hop_facts,
@@ -17,6 +16,7 @@ use sealane_next_hop::{
 };
 use sealane_policy::{Destination, MAX_RESPONSE_BYTES, PolicySnapshot, host_key};
 use sealane_runtime::pem;
+use sealane_runtime::server_trust::{Roots, built_in_roots, use_system_roots};
 use sealane_tls_policy::{HopRequirement, HostSecurity, MxSecurity, Tlsa, decide};
 use sealane_types::{DomainName, Mailbox};
 use sealane_wire::v1::{self, policy_client::PolicyClient, sts_policy_record, transport_client::TransportClient};
@@ -56,6 +56,9 @@ pub(crate) struct DestinationArgs {
     /// `trustedCas`.
     #[arg(long)]
     trusted_cas: Option<PathBuf>,
+    /// Trust the operating system's CAs too. Corresponds to the relay's `systemRoots`.
+    #[arg(long)]
+    system_roots: bool,
     /// Allow next hops with private addresses. Corresponds to the relay's
     /// `allowPrivateDestinations`.
     #[arg(long)]
@@ -90,7 +93,7 @@ impl StsPolicyStore for StsCache {
 }
 
 fn resolver(args: &DestinationArgs, connection: &Connection) -> anyhow::Result<Resolver> {
-    let mut roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
+    let mut roots = built_in_roots();
     if let Some(path) = &args.trusted_cas {
         let about = || format!("--trusted-cas {}", path.display());
         let bytes = std::fs::read(path).with_context(about)?;
@@ -106,7 +109,8 @@ fn resolver(args: &DestinationArgs, connection: &Connection) -> anyhow::Result<R
     };
     let anchors = anchors(file.as_deref()).map_err(|e| anyhow::anyhow!("--trust-anchors: the file {e}"))?;
     let guard = AddressGuard { allow_private: args.allow_private };
-    let web = WebClient::new(roots, guard, HTTPS);
+    use_system_roots(args.system_roots);
+    let web = WebClient::new(Roots::with_system(roots), guard, HTTPS);
     let sts = StsPolicies::new(web, Arc::new(StsCache(connection.clone())));
     let options = ResolverOptions {
         nameservers: args.nameserver.clone(),

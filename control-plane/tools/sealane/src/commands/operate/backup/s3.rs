@@ -19,6 +19,7 @@ pub(super) use reader::Reader;
 pub(super) use upload::Upload;
 pub(super) use url::S3Url;
 
+use crate::{commands::start::setup, local_config};
 use anyhow::{anyhow, bail};
 use failure::Failure;
 use object_store::{
@@ -40,6 +41,7 @@ pub(super) struct Object {
 impl Object {
     /// Configures a client from the environment. It sends no request yet.
     pub(super) fn new(url: S3Url) -> anyhow::Result<Self> {
+        local_config::follow_system_roots([setup::CONFIG, setup::RELAY_CONFIG].map(std::path::Path::new));
         let store = settings::client(url.bucket(), |name| std::env::var(name).ok());
         let store = store.map_err(|error| error.context(url.to_string()))?;
         Ok(Self { store, url })

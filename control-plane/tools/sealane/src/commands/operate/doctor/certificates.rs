@@ -1,17 +1,14 @@
 //! Checks this machine's certificates: their keys, names, issuers and expiry.
 use super::{Finding, Severity, advise, fail, ok, warn};
 use crate::{local_config::Certificates, output::now_ms, x509};
-use rustls::{
-    RootCertStore,
-    client::{WebPkiServerVerifier, danger::ServerCertVerifier},
-    pki_types::{CertificateDer, ServerName, UnixTime},
-};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use sealane_runtime::{
-    identity::{Identity, IdentityConfig, provider},
+    identity::{Identity, IdentityConfig},
     pem::PemFile,
+    server_trust::Roots,
 };
 use sealane_types::DAY_SECONDS;
-use std::{path::Path, sync::Arc};
+use std::path::Path;
 
 fn now() -> i64 {
     i64::try_from(now_ms() / 1000).unwrap_or(i64::MAX)
@@ -72,12 +69,7 @@ fn is_trusted(chain: &[CertificateDer<'static>], host: &str) -> bool {
     let Some((own, others)) = chain.split_first() else {
         return false;
     };
-    let roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
-    let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider()).build();
-    let (Ok(verifier), Ok(name)) = (verifier, ServerName::try_from(host)) else {
-        return false;
-    };
-    verifier.verify_server_cert(own, others, &name, &[], UnixTime::now()).is_ok()
+    ServerName::try_from(host).is_ok_and(|name| Roots::public().verify(own, others, &[name], UnixTime::now()).is_ok())
 }
 
 /// Checks the server certificates of the SMTP listeners.
