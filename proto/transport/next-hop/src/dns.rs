@@ -151,6 +151,7 @@ pub(crate) async fn lookup<T>(
     validate: Validate,
     pick: impl Fn(&RData) -> Option<T>,
 ) -> Result<(Answer<Vec<T>>, Vec<Name>), Missing> {
+    let dns = dns.current();
     let mut name = parse(name)?;
     if !name.is_fqdn() {
         // As in the C library, the hosts file comes before the search list.

@@ -7,16 +7,18 @@
 mod anchors;
 mod forwarder;
 mod probe;
+mod system_files;
 mod unbound;
 mod validator;
 
 pub use anchors::{TrustAnchors, anchors};
 pub use sealane_config::relay::{Dnssec, PRIVATE_ZONES, zone};
+pub(crate) use system_files::Dns;
 
 use crate::{
     ResolverOptions,
     dns::{self, Missing},
-    name_servers::{self, NameServers, Pool, Trust},
+    name_servers::{self, Configuration, NameServers, Pool, Trust},
 };
 use hickory_resolver::{
     Hosts,
@@ -41,14 +43,15 @@ pub(crate) enum Validate {
     No,
 }
 
-/// The name servers, with and without validation.
-pub(crate) struct Dns {
+/// The name servers, with and without validation, for one state of the system's files.
+pub(crate) struct Sources {
     mode: Dnssec,
+    servers: Configuration,
     /// The resolver without validation. With `dnssec: server` it reports the servers' AD bit.
     plain: NameServers,
-    own: Option<LocalValidation>,
+    own: Option<Arc<LocalValidation>>,
     /// `/etc/hosts`, which takes precedence over DNS. Its entries are insecure.
-    pub(crate) hosts: Hosts,
+    hosts: Arc<Hosts>,
 }
 
 /// What `dnssec: auto` and `dnssec: require` need.
@@ -62,11 +65,11 @@ struct LocalValidation {
 }
 
 impl LocalValidation {
-    fn start(options: &ResolverOptions) -> Result<Self, NetError> {
+    fn start(options: &ResolverOptions, servers: &Configuration) -> Result<Self, NetError> {
         let zones = options.insecure_zones.iter().map(|zone| Name::from_ascii(format!("{zone}.")));
         let insecure_zones = zones.collect::<Result<Vec<_>, _>>()?;
-        let pool = Pool::open(&options.nameservers, options.query_timeout)?;
-        let validator = Arc::new(Validator::start(options, pool.clone(), &insecure_zones)?);
+        let pool = Pool::open(servers)?;
+        let validator = Arc::new(Validator::start(options, servers, pool.clone(), &insecure_zones)?);
         let probe = Arc::new(Probe::new(options.dnssec == Dnssec::Require));
         let mut task = JoinSet::new();
         if !probe.is_on() {
@@ -76,21 +79,27 @@ impl LocalValidation {
     }
 }
 
-impl Dns {
+impl Sources {
     /// Sets up the name servers. Where this process validates, it starts tasks on the current
     /// runtime, which end when the result is dropped.
-    pub(crate) fn open(options: &ResolverOptions) -> Result<Self, NetError> {
+    fn open(
+        options: &ResolverOptions,
+        servers: Configuration,
+        hosts: Hosts,
+        old: Option<&Self>,
+    ) -> Result<Self, NetError> {
+        // The same servers keep their verdict, so that validation that is on stays on.
+        let kept = old.filter(|old| old.servers.addresses() == servers.addresses()).and_then(|old| old.own.clone());
         let (trust, own) = match options.dnssec {
-            Dnssec::Auto | Dnssec::Require => (Trust::Nothing, Some(LocalValidation::start(options)?)),
+            Dnssec::Auto | Dnssec::Require if kept.is_some() => (Trust::Nothing, kept),
+            Dnssec::Auto | Dnssec::Require => (Trust::Nothing, Some(LocalValidation::start(options, &servers)?.into())),
             Dnssec::Server => (Trust::Server, None),
             Dnssec::Ignore => (Trust::Nothing, None),
         };
-        Ok(Self {
-            mode: options.dnssec,
-            plain: name_servers::open(&options.nameservers, options.query_timeout, trust)?,
-            own,
-            hosts: Hosts::from_system().unwrap_or_default(),
-        })
+        let hosts = Arc::new(hosts);
+        let mut plain = name_servers::open(&servers, trust)?;
+        plain.set_hosts(hosts.clone());
+        Ok(Self { mode: options.dnssec, servers, plain, own, hosts })
     }
 
     pub(crate) async fn lookup(&self, name: Name, kind: RecordType, validate: Validate) -> Result<Lookup, Missing> {
@@ -118,12 +127,6 @@ impl Dns {
         Box::pin(own.validator.lookup(query)).await
     }
 
-    /// Forgets `/etc/hosts`, of which hickory's resolver has its own copy.
-    pub(crate) fn ignore_hosts_file(&mut self) {
-        self.hosts = Hosts::default();
-        self.plain.set_hosts(Arc::default());
-    }
-
     /// Returns whether `/etc/hosts` has an address for an absolute name.
     pub(crate) fn is_in_hosts_file(&self, name: &Name) -> bool {
         let has = |kind| self.hosts.lookup_static_host(&Query::query(name.clone(), kind));
@@ -147,12 +150,5 @@ impl Dns {
     #[cfg(test)]
     pub(crate) fn clear_cache(&self) {
         self.plain.clear_cache();
-    }
-
-    /// Validates as a machine without libunbound does.
-    #[cfg(test)]
-    pub(crate) fn use_fallback(&mut self, options: &ResolverOptions) {
-        let own = self.own.as_mut().expect("this process validates");
-        own.validator = Arc::new(Validator::hickory(options).expect("the options worked before"));
     }
 }

@@ -8,7 +8,7 @@ pub(super) use connection::set_security_status;
 use connection::Connector;
 use hickory_resolver::{
     NameServerPool, PoolContext, Resolver, TlsConfig,
-    config::{ConnectionConfig, NameServerConfig, ResolverConfig, ResolverOpts, ServerOrderingStrategy},
+    config::{ConnectionConfig, NameServerConfig, ResolveHosts, ResolverConfig, ResolverOpts, ServerOrderingStrategy},
     net::{
         DnsError, NetError,
         xfer::{DnsHandle, FirstAnswer},
@@ -17,9 +17,13 @@ use hickory_resolver::{
         dnssec::TrustAnchors,
         op::{DnsRequest, DnsRequestOptions, Message, OpCode, Query},
     },
-    system_conf::read_system_conf,
+    system_conf::parse_resolv_conf,
 };
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+    time::Duration,
+};
 
 /// The minimum time for which a negative answer is cached, also if it has no SOA record.
 pub(super) const MIN_NEGATIVE_TTL: Duration = Duration::from_secs(30);
@@ -41,9 +45,48 @@ pub(super) enum Trust {
     Server,
 }
 
-/// Opens these servers, or those of the system. Each has `timeout` to answer a query.
-pub(super) fn open(servers: &[SocketAddr], timeout: Duration, trust: Trust) -> Result<NameServers, NetError> {
-    let (config, options) = configuration(servers, timeout)?;
+/// Which servers are asked, and how.
+#[derive(Clone)]
+pub(super) struct Configuration {
+    config: ResolverConfig,
+    options: ResolverOpts,
+    /// How long each server has to answer a query.
+    timeout: Duration,
+}
+
+impl Configuration {
+    /// Describes these servers, without a search list.
+    pub(super) fn of(servers: &[SocketAddr], timeout: Duration) -> Self {
+        let servers = servers.iter().copied().map(name_server).collect();
+        Self::new(ResolverConfig::from_parts(None, Vec::new(), servers), ResolverOpts::default(), timeout)
+    }
+
+    /// Parses the content of resolv.conf. Fails if it names no server.
+    pub(super) fn parse(resolv_conf: &[u8], timeout: Duration) -> Result<Self, NetError> {
+        let (config, options) = parse_resolv_conf(resolv_conf)?;
+        Ok(Self::new(config, options, timeout))
+    }
+
+    fn new(config: ResolverConfig, mut options: ResolverOpts, timeout: Duration) -> Self {
+        options.edns0 = true;
+        options.server_ordering_strategy = ServerOrderingStrategy::UserProvidedOrder;
+        options.num_concurrent_reqs = 1;
+        options.negative_min_ttl = Some(MIN_NEGATIVE_TTL);
+        options.negative_max_ttl = Some(MAX_NEGATIVE_TTL);
+        options.use_hosts_file = ResolveHosts::Never;
+        // The pool's timeout covers all servers together, so multiply it by their number.
+        let servers = u32::try_from(config.name_servers().len()).unwrap_or(u32::MAX);
+        options.timeout = timeout.saturating_mul(servers.max(1));
+        Self { config, options, timeout }
+    }
+
+    pub(super) fn addresses(&self) -> Vec<IpAddr> {
+        self.config.name_servers().iter().map(|server| server.ip).collect()
+    }
+}
+
+pub(super) fn open(servers: &Configuration, trust: Trust) -> Result<NameServers, NetError> {
+    let Configuration { config, options, timeout } = servers.clone();
     let trusts_ad_bit = matches!(trust, Trust::Server);
     let remote = config.name_servers().iter().find(|s| !s.ip.is_loopback());
     if let Some(remote) = remote.filter(|_| trusts_ad_bit) {
@@ -59,32 +102,13 @@ pub(super) fn open(servers: &[SocketAddr], timeout: Duration, trust: Trust) -> R
     builder.build()
 }
 
-fn configuration(servers: &[SocketAddr], timeout: Duration) -> Result<(ResolverConfig, ResolverOpts), NetError> {
-    let (config, mut options) = if servers.is_empty() {
-        read_system_conf()?
-    } else {
-        let servers = servers.iter().copied().map(name_server).collect();
-        let config = ResolverConfig::from_parts(None, Vec::new(), servers);
-        (config, ResolverOpts::default())
-    };
-    options.edns0 = true;
-    options.server_ordering_strategy = ServerOrderingStrategy::UserProvidedOrder;
-    options.num_concurrent_reqs = 1;
-    options.negative_min_ttl = Some(MIN_NEGATIVE_TTL);
-    options.negative_max_ttl = Some(MAX_NEGATIVE_TTL);
-    // The pool's timeout covers all servers together, so multiply it by their number.
-    let servers = u32::try_from(config.name_servers().len()).unwrap_or(u32::MAX);
-    options.timeout = timeout.saturating_mul(servers.max(1));
-    Ok((config, options))
-}
-
 /// A pool of the name servers for raw DNSSEC queries: no cache, no search list, no CNAME following.
 #[derive(Clone)]
 pub(super) struct Pool(NameServerPool<Connector>);
 
 impl Pool {
-    pub(super) fn open(servers: &[SocketAddr], timeout: Duration) -> Result<Self, NetError> {
-        let (config, options) = configuration(servers, timeout)?;
+    pub(super) fn open(servers: &Configuration) -> Result<Self, NetError> {
+        let Configuration { config, options, timeout } = servers.clone();
         let context = Arc::new(PoolContext::new(options, TlsConfig::new()?));
         let servers = config.name_servers().to_vec();
         let connector = Connector::new(&config, timeout, false);

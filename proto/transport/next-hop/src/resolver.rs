@@ -22,6 +22,7 @@ use sealane_types::DomainName;
 use std::{
     collections::BTreeMap,
     net::{IpAddr, SocketAddr},
+    path::PathBuf,
     sync::Arc,
     time::Duration,
 };
@@ -32,8 +33,12 @@ pub use keys::PublishedKeys;
 /// Settings of the resolver.
 #[derive(Clone)]
 pub struct ResolverOptions {
-    /// DNS servers in the order to ask them; empty: those of the system (`/etc/resolv.conf`).
+    /// DNS servers in the order to ask them; empty: those of `resolv_conf`.
     pub nameservers: Vec<SocketAddr>,
+    /// The system's name servers and search list. Default: `/etc/resolv.conf`.
+    pub resolv_conf: PathBuf,
+    /// The addresses that take precedence over DNS. Default: `/etc/hosts`.
+    pub hosts_file: Option<PathBuf>,
     /// Where DNSSEC signatures are validated. Default: nowhere.
     pub dnssec: Dnssec,
     /// The DNSSEC trust anchors. Default: the root zone's keys.
@@ -58,6 +63,8 @@ impl Default for ResolverOptions {
     fn default() -> Self {
         Self {
             nameservers: Vec::new(),
+            resolv_conf: "/etc/resolv.conf".into(),
+            hosts_file: Some("/etc/hosts".into()),
             dnssec: Dnssec::Ignore,
             anchors: Arc::default(),
             insecure_zones: PRIVATE_ZONES.map(|zone| DomainName::parse(zone).expect("a valid name")).into(),
@@ -152,7 +159,7 @@ impl std::fmt::Debug for Resolver {
 }
 
 impl Resolver {
-    /// Fails when the system's configuration is asked for and cannot be read. With `dnssec: auto`
+    /// Fails if `dnssec: server` meets a name server on another machine. With `dnssec: auto`
     /// or `require` it must be called inside a runtime, on which it starts its tasks.
     pub fn new(options: ResolverOptions) -> Result<Self, NetError> {
         let guard = AddressGuard { allow_private: options.allow_private };
@@ -173,7 +180,7 @@ impl Resolver {
 
     /// Returns why no answer can be secure, or `None` if answers are validated.
     pub async fn why_not_validated(&self) -> Option<String> {
-        self.dns.why_not_validated().await
+        self.dns.current().why_not_validated().await
     }
 
     /// Reports that no host met the domain's MTA-STS policy, so that a newer one is looked for.

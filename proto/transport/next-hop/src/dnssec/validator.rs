@@ -3,7 +3,7 @@ use super::unbound::Unbound;
 use crate::{
     ResolverOptions,
     dns::{self, Missing},
-    name_servers::{self, NameServers, Pool, Trust},
+    name_servers::{self, Configuration, NameServers, Pool, Trust},
 };
 use hickory_resolver::{
     lookup::Lookup,
@@ -20,7 +20,12 @@ pub(super) enum Validator {
 }
 
 impl Validator {
-    pub(super) fn start(options: &ResolverOptions, pool: Pool, insecure_zones: &[Name]) -> Result<Self, NetError> {
+    pub(super) fn start(
+        options: &ResolverOptions,
+        servers: &Configuration,
+        pool: Pool,
+        insecure_zones: &[Name],
+    ) -> Result<Self, NetError> {
         match Unbound::start(pool, &options.anchors, insecure_zones) {
             Ok(unbound) => Ok(Self::Unbound(Box::new(unbound))),
             Err(error) => {
@@ -29,14 +34,14 @@ impl Validator {
                     "libunbound cannot be used, and the built-in DNSSEC validator defers mail for \
                      some valid zones: install the package libunbound8, version 1.17.1 or newer"
                 );
-                Self::hickory(options)
+                Self::hickory(options, servers)
             }
         }
     }
 
-    pub(super) fn hickory(options: &ResolverOptions) -> Result<Self, NetError> {
+    pub(super) fn hickory(options: &ResolverOptions, servers: &Configuration) -> Result<Self, NetError> {
         let trust = Trust::Signatures(Arc::new(options.anchors.for_hickory()));
-        let servers = name_servers::open(&options.nameservers, options.query_timeout, trust)?;
+        let servers = name_servers::open(servers, trust)?;
         Ok(Self::Hickory(Box::new(servers)))
     }
 

@@ -24,7 +24,7 @@ impl Resolver {
             // Try the final CNAME target first, then the original name (RFC 7672 section 2.2.3).
             names if host.secure => self.first_tlsa(names, port, until).await,
             // The chain ends in an unsigned zone, but its first name may still be signed.
-            [_, alias] if self.dns.is_validating() => {
+            [_, alias] if self.dns.current().is_validating() => {
                 match with_deadline(until, dns::is_secure_alias(&self.dns, alias)).await {
                     Ok(true) => self.first_tlsa(slice::from_ref(alias), port, until).await,
                     Ok(false) | Err(Missing::NoData { .. } | Missing::NoDomain) => HostEvidence::INSECURE,

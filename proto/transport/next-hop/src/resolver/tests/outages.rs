@@ -33,7 +33,7 @@ async fn a_name_server_that_never_answers_the_probe_stops_no_mail() {
     let sender = resolver.sender_domain("two.example").await;
     assert_eq!(sender, Ok(SenderDomain::Exists));
     assert_eq!(security_of(&resolver, "two.example").await, "Insecure, Insecure, ");
-    assert!(!resolver.dns.is_validating());
+    assert!(!resolver.dns.current().is_validating());
 }
 
 #[tokio::test]

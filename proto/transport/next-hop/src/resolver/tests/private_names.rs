@@ -68,9 +68,10 @@ async fn a_route_is_followed_and_has_dane_only_where_that_is_proven() {
 #[tokio::test]
 async fn the_hosts_file_takes_precedence_for_a_route() {
     let tree = tree();
-    let mut resolver = Resolver::new(options(&tree, tree.address)).unwrap();
-    let file = &b"192.0.2.8 Mailbox mx.good.example\n"[..];
-    resolver.dns.hosts.read_hosts_conf(file).unwrap();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, "192.0.2.8 Mailbox mx.good.example\n").unwrap();
+    let hosts_file = Some(file.path().to_owned());
+    let resolver = Resolver::new(ResolverOptions { hosts_file, ..options(&tree, tree.address) }).unwrap();
     for host in ["mailbox", "MAILBOX.", "mx.good.example"] {
         let expected = ("192.0.2.8:25".to_owned(), HostSecurity::Insecure);
         assert_eq!(routed(&resolver, host).await, expected, "{host}");

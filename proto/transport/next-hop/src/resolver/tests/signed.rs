@@ -120,7 +120,7 @@ async fn each_zone_is_secure_insecure_or_bogus_by_itself() {
         }
         let lost = security_of(&r, "lost.example").await;
         assert!(lost.starts_with("Temporary"), "{lost}");
-        assert!(r.dns.is_validating());
+        assert!(r.dns.current().is_validating());
     }
 }
 
@@ -164,7 +164,7 @@ async fn with_dnssec_ignored_every_answer_is_insecure() {
     for domain in ["dane.good.example", "expired.example", "plain.example"] {
         assert_eq!(security_of(&r, domain).await, "Insecure, Insecure, ");
     }
-    assert!(!r.dns.is_validating());
+    assert!(!r.dns.current().is_validating());
 }
 
 #[tokio::test]
@@ -175,7 +175,7 @@ async fn name_servers_without_signatures_prove_nothing_and_stop_no_mail() {
     let server = dns_server(zone).await;
     let r = open(Dnssec::Auto, server).unwrap();
     assert_eq!(security_of(&r, "two.example").await, "Insecure, Insecure, ");
-    assert!(!r.dns.is_validating());
+    assert!(!r.dns.current().is_validating());
     let r = open(Dnssec::Require, server).unwrap();
     assert_eq!(security_of(&r, "two.example").await, "Bogus");
 }

@@ -112,7 +112,7 @@ impl Setup {
 
     /// Clears the DNS cache, and looks up the domain's policy through `relay`.
     async fn found(&self, relay: &StsPolicies) -> (Option<Mode>, StsProblems) {
-        self.dns.clear_cache();
+        self.dns.current().clear_cache();
         let (policy, problems) = relay.of(&self.dns, "dest.example").await;
         (policy.map(|p| p.mode), problems)
     }
