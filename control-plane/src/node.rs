@@ -3,7 +3,6 @@
 //! It may import all other folders; only the binary and tests import it.
 mod background;
 mod parts;
-mod ports;
 mod services;
 mod tasks;
 
@@ -27,6 +26,7 @@ use sealane_runtime::{
     clock::Clock,
     http,
     identity::Identity,
+    ports::Ports,
     public_files::{self, PublicFiles},
     server_trust, shutdown, telemetry,
     world::Listener,
@@ -72,7 +72,9 @@ pub async fn run(config: ControlPlaneConfig) -> anyhow::Result<()> {
 }
 
 async fn serve(config: &ControlPlaneConfig, identity: Identity, stop: CancellationToken) -> anyhow::Result<()> {
-    ports::check(config).await?;
+    // A port that is taken ends the start before the volume is opened. The socket is not kept: opening may take
+    // minutes, and peers should be refused meanwhile instead of waiting for a reply.
+    drop(TcpListener::bind(config.listen).await.with_context(|| format!("listen: {}", config.listen))?);
     let Some(keys) = stop.run_until_cancelled(volume_keys(&config.encryption)).await else {
         return Ok(());
     };
@@ -138,15 +140,17 @@ pub async fn serve_on(
     let end_serving = last.child_token();
     let tasks = Tasks::default();
     let log = Files::default();
+    let ports = Ports::default();
     if let Some(address) = config.metrics_listen {
-        let http = TcpListener::bind(address).await.with_context(|| format!("metricsListen: {address}"))?;
+        let port = ports.open("metricsListen", address, TcpListener::bind).await;
         let read = log.clone();
         let files: http::Files = Arc::new(move |path| read.read(path));
-        let serving = http::serve_with(http, registry, ready, why, files, last.clone());
+        let last = last.clone();
+        let serving = port.serve(last.clone(), |socket| http::serve_with(socket, registry, ready, why, files, last));
         tasks.spawn("metrics", serving);
     }
 
-    serve_log(config, &identity, &tasks, &log, last.clone()).await?;
+    serve_log(config, &identity, &tasks, &ports, &log, last.clone()).await?;
 
     let membership = tokio::select! {
         m = bootstrap::identity(config, &identity, &store) => m?,
@@ -187,6 +191,7 @@ pub async fn serve_on(
         reachability: Arc::default(),
         search: SearchIndexes::new(groups.clone(), config.history.messages),
         metrics,
+        ports,
         closing: closing.clone(),
     };
     let mail = MailPath::new(&common);
@@ -230,6 +235,7 @@ async fn serve_log(
     config: &ControlPlaneConfig,
     identity: &Identity,
     tasks: &Tasks,
+    ports: &Ports,
     log: &Files,
     stop: CancellationToken,
 ) -> anyhow::Result<()> {
@@ -237,8 +243,7 @@ async fn serve_log(
         return Ok(());
     };
     let shown = public_files::load(&certificate, identity.figures().clone()).context("trace.certificate")?;
-    let listener = Listener::bind(address).await;
-    let listener = listener.with_context(|| format!("trace.listen: {address}"))?;
+    let port = ports.open("trace.listen", address, Listener::bind).await;
     let renewing = shown.clone();
     let stopped = stop.clone();
     tasks.spawn("log certificate", async move {
@@ -246,7 +251,7 @@ async fn serve_log(
     });
     let log = log.clone();
     let files: PublicFiles = Arc::new(move |path| log.read_public(path));
-    tasks.spawn("log files", public_files::serve(listener, shown, files, stop));
+    tasks.spawn("log files", port.serve(stop.clone(), |listener| public_files::serve(listener, shown, files, stop)));
     Ok(())
 }
 

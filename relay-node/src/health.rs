@@ -1,5 +1,5 @@
 //! Tells the control plane what `sealane doctor` cannot see from outside: whether this relay
-//! validates DNSSEC, which directories, hooks, callouts and links fail for it, and when its identity expires.
+//! validates DNSSEC, which directories, hooks, callouts, ports and links fail for it, and when its identity expires.
 use crate::{
     accept::Acceptor,
     resolve::{Dnssec, Resolver},
@@ -11,7 +11,7 @@ use prometheus_client::{
 use sealane_client::{DeliverClient, HealthClient, Members};
 use sealane_directory::DirectoryFailure;
 use sealane_policy::PolicySnapshot;
-use sealane_runtime::identity::Identity;
+use sealane_runtime::{identity::Identity, ports::Ports};
 use sealane_types::sanitize;
 use sealane_wire::v1::{self, relay_report};
 use std::{sync::Arc, time::Duration};
@@ -64,6 +64,7 @@ pub(crate) struct HealthReporter {
     pub(crate) members: Members,
     pub(crate) deliver: DeliverClient,
     pub(crate) identity: Identity,
+    pub(crate) ports: Ports,
     pub(crate) metrics: HealthMetrics,
     pub(crate) policy: watch::Receiver<Option<Arc<PolicySnapshot>>>,
 }
@@ -102,6 +103,7 @@ impl HealthReporter {
         let callouts = callouts.map(|failure| v1::CalloutFailure { cause: bounded(&failure.cause), ..failure });
         v1::RelayReport {
             callout_failures: callouts.collect(),
+            closed_ports: self.ports.closed(),
             relay: String::new(),
             processes: 0,
             hook_failures: hooks.collect(),

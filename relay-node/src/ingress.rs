@@ -41,6 +41,7 @@ pub use context::IngressContext;
 pub(crate) use https::HttpsServer;
 pub use tls::{PublicTls, public_tls};
 
+use sealane_runtime::ports::Port;
 use sealane_smtp::server::Listener;
 use std::sync::Arc;
 use tokio::{net::TcpListener, time::timeout};
@@ -48,12 +49,17 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 /// Serves all listeners until `stop`. Connections that are between transactions then get 421, and
 /// the others may finish within the drain timeout.
-pub async fn run(context: Arc<IngressContext>, listeners: Vec<(Listener, TcpListener)>, stop: CancellationToken) {
+pub async fn run(context: Arc<IngressContext>, listeners: Vec<(Listener, Port<TcpListener>)>, stop: CancellationToken) {
     let connections = TaskTracker::new();
     let cut = CancellationToken::new();
     let mut accepting = tokio::task::JoinSet::new();
-    for (kind, socket) in listeners {
-        let serving = listener::serve(context.clone(), kind, socket, connections.clone(), stop.clone(), cut.clone());
+    for (kind, port) in listeners {
+        let context = context.clone();
+        let connections = connections.clone();
+        let stop = stop.clone();
+        let cut = cut.clone();
+        let serving =
+            port.serve(stop.clone(), move |socket| listener::serve(context, kind, socket, connections, stop, cut));
         accepting.spawn(serving);
     }
     while accepting.join_next().await.is_some() {}

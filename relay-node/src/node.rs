@@ -21,7 +21,7 @@ use certificates::OwnCertificates;
 use cluster::Cluster;
 use listeners::Listeners;
 use prometheus_client::registry::Registry;
-use sealane_runtime::{http, identity::Identity, server_trust, shutdown, telemetry};
+use sealane_runtime::{http, identity::Identity, ports::Ports, server_trust, shutdown, telemetry};
 use services::{Metrics, Services};
 use std::{sync::Arc, time::Duration};
 use tasks::Tasks;
@@ -48,8 +48,9 @@ pub async fn run(config: RelayNodeConfig) -> anyhow::Result<()> {
 }
 
 async fn serve(config: &RelayNodeConfig, identity: Identity, stop: CancellationToken) -> anyhow::Result<()> {
-    // Bind and load first, so that a bad port or certificate fails before the relay connects.
-    let listeners = Listeners::bind(config).await?;
+    // Bind and load first, so that a second process or a bad certificate fails before the relay connects.
+    let ports = Ports::default();
+    let listeners = Listeners::bind(config, &ports).await?;
     let mut registry = Registry::default();
     let metrics = Metrics::register(&mut registry);
     let certificates = OwnCertificates::load(config, &identity, &mut registry)?;
@@ -57,14 +58,15 @@ async fn serve(config: &RelayNodeConfig, identity: Identity, stop: CancellationT
 
     let tasks = Tasks::new(stop.clone());
     let (set_ready, ready) = watch::channel(false);
-    if let Some(socket) = listeners.metrics {
-        tasks.spawn(http::serve(socket, registry, ready, tasks.end()));
+    if let Some(port) = listeners.metrics {
+        let end = tasks.end();
+        tasks.spawn(port.serve(end.clone(), |socket| http::serve(socket, registry, ready, end)));
     }
     let cluster = Cluster::connect(config, identity.clone(), &tasks)?;
     let mut renewal = certificates.renew(config, identity, &cluster, &tasks)?;
 
     // Acceptance, delivery, and what they share.
-    let Services { delivery, channels } = Services::start(config, &cluster, &certificates, &metrics, &tasks)?;
+    let Services { delivery, channels } = Services::start(config, &cluster, &certificates, &metrics, ports, &tasks)?;
     let is_fetched = renewal.is_fetched.clone();
     tasks.spawn(readiness::run(cluster.clone(), is_fetched, set_ready, stop.clone()));
 
@@ -74,12 +76,14 @@ async fn serve(config: &RelayNodeConfig, identity: Identity, stop: CancellationT
     let ingress = Arc::new(IngressContext::new(config, tls.clone(), acceptor, metrics.ingress)?);
     tasks.spawn(ingress.tls_refusals().upload(cluster.transport, tasks.end()));
     let api_requests = TaskTracker::new();
-    if let Some(socket) = listeners.https {
+    if let Some(port) = listeners.https {
         let pickups = config.pickup.url.as_ref().map(|_| (delivery.pickups.clone(), delivery.acceptor.clone()));
         let pages = web::router(cluster.policy, pickups);
         let api = Api::new(config, ingress.clone(), cluster.suppressions, api_requests.clone());
         let server = HttpsServer::new(config, tls, renewal.challenges, pages).with_api(api);
-        tasks.spawn(server.serve(socket, tasks.tracker().clone(), stop.clone()));
+        let tracker = tasks.tracker().clone();
+        let stop = stop.clone();
+        tasks.spawn(port.serve(stop.clone(), |socket| server.serve(socket, tracker, stop)));
     }
 
     let fetched = renewal.is_fetched.wait_for(|is_fetched| *is_fetched);

@@ -164,6 +164,13 @@ impl Survey {
         known.map(|n| (n.address.clone(), n.status.identity_expires_ms)).collect()
     }
 
+    /// Returns the ports that nodes cannot listen on, each with its node's address.
+    pub fn closed_ports(&self) -> Vec<(String, v1::ClosedPort)> {
+        let all =
+            self.nodes.iter().flat_map(|n| n.status.closed_ports.iter().map(|port| (n.address.clone(), port.clone())));
+        all.collect()
+    }
+
     /// Returns each node's id, the address at which it has answered, and the one that its configuration advertises.
     pub fn addresses(&self) -> Vec<(u64, String, String)> {
         self.nodes.iter().map(|n| (n.status.answered_by, n.address.clone(), n.status.advertised.clone())).collect()

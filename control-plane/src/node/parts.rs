@@ -39,6 +39,7 @@ pub(super) struct NodeHandles {
     pub(super) reachability: Arc<Reachability>,
     pub(super) search: Arc<SearchIndexes>,
     pub(super) metrics: Arc<Metrics>,
+    pub(super) ports: sealane_runtime::ports::Ports,
     /// Set on shutdown: new mail is refused.
     pub(super) closing: Arc<AtomicBool>,
 }

@@ -124,6 +124,7 @@ fn routes(common: &NodeHandles, mail: &MailPath) -> Routes {
         data_dir: config.data_dir.clone(),
         key_file: config.encryption.key_file.clone(),
         advertised: config.advertised(),
+        ports: common.ports.clone(),
     });
     let backup = BackupServer::new(BackupRpc::new(
         groups.clone(),

@@ -45,6 +45,7 @@ pub(crate) struct AdminRpc {
     pub(crate) key_file: Option<PathBuf>,
     /// The address in this node's configuration.
     pub(crate) advertised: String,
+    pub(crate) ports: sealane_runtime::ports::Ports,
 }
 
 impl AdminRpc {
@@ -145,6 +146,7 @@ impl AdminService for AdminRpc {
             restore_state: restore.map_err(unreadable)?.unwrap_or_default().state,
             volume_key_fingerprint,
             volume_key_problem,
+            closed_ports: self.ports.closed(),
             identity_expires_ms: self.proposer.identity.expires_ms(),
             advertised: self.advertised.clone(),
             kept_volume,

@@ -15,6 +15,7 @@ pub mod identity;
 mod metric_set;
 pub mod panics;
 pub mod pem;
+pub mod ports;
 pub mod process;
 pub mod public_files;
 pub mod read_ahead;

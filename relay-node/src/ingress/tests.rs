@@ -41,6 +41,7 @@ use memory::Memory;
 use prometheus_client::registry::Registry;
 use sealane_client::{Members, SubmitClient, ThrottleClient};
 use sealane_policy::{PolicySnapshot, hash_password};
+use sealane_runtime::ports::Port;
 use sealane_smtp::server::Listener;
 use sealane_wire::v1::{
     self, document::Kind as Document, queue_server::QueueServer, submit_outcome::Kind, throttle_server::ThrottleServer,
@@ -269,13 +270,14 @@ impl Relay {
         let submission_address = submission.local_addr().unwrap();
         let relays = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let smtps_relay = relays.local_addr().unwrap();
-        let listeners = vec![
+        let listeners = [
             (Listener::Mx, mx),
             (Listener::Submission, submission),
             (Listener::Submissions, submissions),
             (Listener::SmtpsRelay, relays),
         ];
-        let ended = tokio::spawn(run(context, listeners, stop.clone()));
+        let ended =
+            tokio::spawn(run(context, listeners.map(|(kind, socket)| (kind, Port::Open(socket))).into(), stop.clone()));
         Self {
             mx: mx_address,
             submission: submission_address,

@@ -1,20 +1,20 @@
 //! The ports of a relay node.
 use crate::config::RelayNodeConfig;
-use anyhow::Context;
+use sealane_runtime::ports::{Port, Ports};
 use sealane_smtp::server::Listener;
-use std::net::SocketAddr;
 use tokio::net::TcpListener;
 
 #[derive(Debug)]
 pub(super) struct Listeners {
-    pub(super) smtp: Vec<(Listener, TcpListener)>,
-    pub(super) https: Option<TcpListener>,
-    pub(super) metrics: Option<TcpListener>,
+    pub(super) smtp: Vec<(Listener, Port<TcpListener>)>,
+    pub(super) https: Option<Port<TcpListener>>,
+    pub(super) metrics: Option<Port<TcpListener>>,
 }
 
 impl Listeners {
-    /// Binds the ports that are configured. The error names the field.
-    pub(super) async fn bind(config: &RelayNodeConfig) -> anyhow::Result<Self> {
+    /// Binds the ports that are configured. It fails only if no SMTP port can be bound, as when this relay is
+    /// running already. The error names the fields.
+    pub(super) async fn bind(config: &RelayNodeConfig, ports: &Ports) -> anyhow::Result<Self> {
         let mut smtp = Vec::new();
         for (kind, address) in [
             (Listener::Mx, config.listeners.mx),
@@ -22,21 +22,22 @@ impl Listeners {
             (Listener::Submissions, config.listeners.submissions),
             (Listener::SmtpsRelay, config.listeners.smtps_relay),
         ] {
-            let socket = bind(&format!("listeners.{}", kind.as_str()), address).await?;
-            smtp.extend(socket.map(|socket| (kind, socket)));
+            let port = bind(ports, &format!("listeners.{}", kind.as_str()), address).await;
+            smtp.extend(port.map(|port| (kind, port)));
+        }
+        let closed = ports.closed();
+        if closed.len() == smtp.len() {
+            let causes = closed.iter().map(|port| format!("{}: {}: {}", port.setting, port.address, port.cause));
+            anyhow::bail!(Vec::from_iter(causes).join("; "));
         }
         Ok(Self {
             smtp,
-            https: bind("listeners.https", config.listeners.https).await?,
-            metrics: bind("metricsListen", config.metrics_listen).await?,
+            https: bind(ports, "listeners.https", config.listeners.https).await,
+            metrics: bind(ports, "metricsListen", config.metrics_listen).await,
         })
     }
 }
 
-async fn bind(field: &str, address: Option<SocketAddr>) -> anyhow::Result<Option<TcpListener>> {
-    let Some(address) = address else {
-        return Ok(None);
-    };
-    let bound = TcpListener::bind(address).await;
-    Ok(Some(bound.with_context(|| format!("{field}: {address}"))?))
+async fn bind(ports: &Ports, field: &str, address: Option<std::net::SocketAddr>) -> Option<Port<TcpListener>> {
+    Some(ports.open(field, address?, TcpListener::bind).await)
 }

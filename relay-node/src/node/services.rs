@@ -29,7 +29,7 @@ use sealane_client::{
     CoordinatorClient, DeliverClient, HealthClient, MonitoringClient, RefusalClient, ThrottleClient, UsageClient,
 };
 use sealane_directory::{Directories, DirectoryMetrics};
-use sealane_runtime::server_trust::Roots;
+use sealane_runtime::{ports::Ports, server_trust::Roots};
 use std::sync::Arc;
 
 pub(super) struct Metrics {
@@ -66,6 +66,7 @@ impl Services {
         cluster: &Cluster,
         certificates: &OwnCertificates,
         metrics: &Metrics,
+        ports: Ports,
         tasks: &Tasks,
     ) -> anyhow::Result<Self> {
         let members = || cluster.members.clone();
@@ -133,6 +134,7 @@ impl Services {
             members: members(),
             deliver: deliver.clone(),
             identity: cluster.identity.clone(),
+            ports,
             metrics: metrics.health.clone(),
             policy: cluster.policy.clone(),
         };

@@ -44,6 +44,8 @@ pub struct ClusterView {
     pub addresses: Vec<(u64, String, String)>,
     /// The id of each node that keeps a damaged volume, and that volume.
     pub kept_volumes: Vec<(u64, v1::KeptVolume)>,
+    /// The ports that nodes cannot listen on, each with its node's address.
+    pub closed_ports: Vec<(String, v1::ClosedPort)>,
     /// Those of `causes` that are about a node of another cluster.
     pub other_clusters: Vec<String>,
 }
@@ -65,6 +67,7 @@ pub async fn gather(cluster: &Cluster) -> Result<ClusterView, Unreachable> {
         identity_expiries: survey.identity_expiries(),
         addresses: survey.addresses(),
         kept_volumes: survey.kept_volumes(),
+        closed_ports: survey.closed_ports(),
         other_clusters: causes(&survey.of_other_clusters),
     })
 }

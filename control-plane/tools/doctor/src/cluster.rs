@@ -132,6 +132,10 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
     appendix.extend(under(runbook::BACKUP, backups::check(&observations, snapshot.notices(), now_ms())));
     appendix.extend(under(runbook::BOUNCE_SURGE, surges));
     appendix.extend(under(runbook::KEPT_VOLUME, kept_volumes::check(&view, members)));
+    appendix.extend(view.closed_ports.iter().map(|(node, port)| relay_health::closed_port(node, port)));
+    for report in &relays {
+        appendix.extend(report.closed_ports.iter().map(|port| relay_health::closed_port(&report.relay, port)));
+    }
     let is_complete = policy.is_some() && view.groups.iter().all(|group| group.quorum);
     ClusterReport { findings: all, policy, notices, is_complete, held_mail_gaps, relays, appendix }
 }
@@ -307,6 +311,7 @@ pub(crate) mod tests {
             full: Vec::new(),
             lost_keys: Vec::new(),
             identity_expiries: Vec::new(),
+            closed_ports: Vec::new(),
             addresses: Vec::new(),
             kept_volumes: Vec::new(),
             other_clusters: Vec::new(),

@@ -1,7 +1,7 @@
 //! Presents what the relays report: whether they validate DNSSEC, and which directories, hooks and callouts fail.
 //!
 //! The findings are warnings. Older relays and nodes have no reports, and cause no findings.
-use super::{Concern, Finding, advise, ok, runbook, under, warn};
+use super::{Concern, Finding, advise, fail, ok, runbook, under, warn};
 use sealane_cluster_admin::{Cluster, NODE_TIMEOUT};
 use sealane_types::sanitize;
 use sealane_wire::v1::{self, relay_health_client::RelayHealthClient, relay_report::Dnssec};
@@ -82,6 +82,16 @@ pub fn hook_failure(hook: &str, failure: &str, fails_open: bool) -> Finding {
     warn("hook", format!("{hook}: {failure}, so {effect}"), "start or repair it, or correct `checks.hooks`")
         .about(hook)
         .under(runbook::SERVICE)
+}
+
+/// Returns the finding for a port of a relay or of a control-plane node.
+pub(super) fn closed_port(node: &str, port: &v1::ClosedPort) -> Finding {
+    let [node, setting, address, cause] = [node, &port.setting, &port.address, &port.cause].map(printable);
+    let text = format!("{node} cannot open {address} for {setting}: {cause}");
+    let help = "stop the program that `ss -ltnp` names there, or correct the setting. The port is tried again";
+    let finding =
+        if setting.starts_with("listeners.") { fail("listener", text, help) } else { warn("listener", text, help) };
+    finding.about(format!("{node} {setting}")).under(runbook::PORT)
 }
 
 fn callouts(reports: &[v1::RelayReport]) -> Vec<Finding> {

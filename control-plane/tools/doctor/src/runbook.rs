@@ -28,6 +28,7 @@ anchors! {
     NODE = "a-node-is-down",
     NOTICES = "notices-do-not-arrive",
     POLICY_EXPIRY = "a-key-in-the-policy-expires",
+    PORT = "a-port-cannot-be-opened",
     QUORUM = "there-is-no-quorum",
     RELAY = "the-cluster-takes-no-mail",
     REPLICA = "a-replica-is-not-in-sync",
