@@ -202,7 +202,7 @@ impl Dispatch {
         let policy = self.0.policy.current().parsed;
         let longest = |destination: &str, attempts: u32| match attempts {
             0 => 0,
-            n => retry_at(&policy.destinations().retry(destination).delays_ms, n, 0, 999),
+            n => retry_at(&policy.retry(destination).delays_ms, n, 0, 999),
         };
         read(&TimeContext {
             now: self.now(),
@@ -210,7 +210,7 @@ impl Dispatch {
             lease_ms: self.lease_ms(),
             death_limit: self.0.death_limit,
             longest: &longest,
-            tls_lifetime: &|destination| policy.destinations().retry(destination).tls_lifetime_ms,
+            tls_lifetime: &|destination| policy.retry(destination).tls_lifetime_ms,
         })
     }
 

@@ -422,7 +422,7 @@ fn takes_space(body: &Bytes) -> bool {
 /// Returns the longest queue lifetime among the recipients' destinations and their links for pick-up, in milliseconds.
 fn lifetime_ms(policy: &PolicyView, envelope: &v1::Envelope) -> u64 {
     let policy = policy.current().parsed;
-    let lifetimes = envelope.recipients.iter().map(|r| policy.destinations().retry(&r.domain()).lifetime_ms);
+    let lifetimes = envelope.recipients.iter().map(|r| policy.retry(&r.domain()).lifetime_ms);
     envelope.pickup_lifetime_ms(lifetimes.max().unwrap_or(0))
 }
 

@@ -299,6 +299,12 @@ impl PolicySnapshot {
         limits.map_or_else(Limits::default, Limits::from)
     }
 
+    /// Returns the retry schedule for `domain`.
+    pub fn retry(&self, domain: &str) -> crate::RetrySchedule {
+        let domain = domain.to_ascii_lowercase();
+        self.destinations.retry(&domain, self.domains.get(&domain).is_some())
+    }
+
     /// Returns the delivery settings for `domain`, each from the most specific document that sets
     /// it. A served domain's route takes precedence.
     pub fn destination(&self, domain: &str) -> Destination {
@@ -310,7 +316,7 @@ impl PolicySnapshot {
         let domain = domain.to_ascii_lowercase();
         let route = flow.or_else(|| self.route_of(&domain));
         let tls = self.destinations().matching(&domain).find_map(|d| d.tls.as_ref());
-        Destination::new(route, tls, self.destinations().retry(&domain), self.limits(&domain))
+        Destination::new(route, tls, self.retry(&domain), self.limits(&domain))
     }
 }
 

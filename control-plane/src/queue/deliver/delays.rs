@@ -72,7 +72,7 @@ fn late(m: &StoredMessage, policy: &PolicySnapshot, now_ms: u64, gaps: &Gaps) ->
             return None;
         }
         let domain = given.domain();
-        let retry = policy.destinations().retry(&domain);
+        let retry = policy.retry(&domain);
         let notice = policy.destinations().delay_notice(&domain);
         let last = stored.last_reply.as_ref();
         let tls = last.filter(|reply| reply.effective_origin() == Origin::Tls);

@@ -99,7 +99,7 @@ impl ResultRecorder {
         });
         let reverse_path = envelope.map(|e| &e.reverse_path);
         let domain = reverse_path.map_or_else(String::new, |path| domain_of(path));
-        let mut lifetime_ms = policy.destinations().retry(&domain).lifetime_ms;
+        let mut lifetime_ms = policy.retry(&domain).lifetime_ms;
         let mut envelope = notification.envelope;
         policy.plan_own_mail(&mut envelope, Addressed::Named);
         let entry = v1::EntryRecord {

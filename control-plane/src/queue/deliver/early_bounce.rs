@@ -87,7 +87,7 @@ impl ResultRecorder {
         let now = self.groups.clock().wall_ms();
         let gaps = self.groups.clock().gaps();
         let over = results(message, |_, given, r| {
-            let lifetime = || policy.destinations().retry(&given.domain()).tls_lifetime_ms;
+            let lifetime = || policy.retry(&given.domain()).tls_lifetime_ms;
             r.state() == State::Waiting && expires_at(&gaps, &message.record, r, lifetime) <= now
         });
         if over.is_empty() {

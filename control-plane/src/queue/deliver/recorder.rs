@@ -172,7 +172,7 @@ impl ResultRecorder {
             }
             if result.outcome() == Outcome::Deferred {
                 result.hold |= r.reply.as_ref().is_some_and(|reply| !reply.quarantine.is_empty());
-                let schedule = policy.destinations().retry(&given.domain());
+                let schedule = policy.retry(&given.domain());
                 let is_pickup = result.reply.as_ref().is_some_and(v1::Reply::is_pickup);
                 let lifetime = if let Some(envelope) = envelope.filter(|_| is_pickup) {
                     envelope.pickup_lifetime_ms(schedule.lifetime_ms)

@@ -109,7 +109,7 @@ impl Explainer<'_> {
             return Explanation::default();
         };
         let gaps = self.dispatch.gaps();
-        let schedule = self.rules.policy.destinations().retry(domain);
+        let schedule = self.rules.policy.retry(domain);
         let mut expires = expires_at(&gaps, &m.record, r, || schedule.tls_lifetime_ms);
         if r.state() != State::Held {
             // The message stays for the longest lifetime of its destinations. An attempt that fails after

@@ -81,7 +81,7 @@ impl Monitoring for MonitoringRpc {
             .find_map(|group| Some((ShardId::new(group.id().0)?, group)))
             .ok_or_else(|| Status::unavailable("this node leads no shard"))?;
         let now_ms = groups.clock().wall_ms();
-        let lifetime_ms = policy.destinations().retry(&domain_of(&recipient)).lifetime_ms;
+        let lifetime_ms = policy.retry(&domain_of(&recipient)).lifetime_ms;
         let recipient = v1::Recipient { mailbox: recipient, notify: Notify::NEVER.bits(), ..Default::default() };
         let mut envelope = v1::Envelope { recipients: vec![recipient], ..Default::default() };
         envelope.set_body_type(v1::BodyType::BodyType7bit);

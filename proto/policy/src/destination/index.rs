@@ -42,18 +42,26 @@ impl Destinations {
         names.filter_map(move |name| self.documents.get(name))
     }
 
-    /// Returns the retry schedule for `domain`.
-    pub fn retry(&self, domain: &str) -> RetrySchedule {
-        let domain = domain.to_ascii_lowercase();
-        let default = RetrySchedule::default();
-        match self.matching(&domain).find_map(|d| d.retry.as_ref()) {
-            None => default,
-            Some(r) => RetrySchedule {
-                delays_ms: if r.delays_ms.is_empty() { default.delays_ms } else { r.delays_ms.clone() },
-                lifetime_ms: r.lifetime_ms,
-                tls_lifetime_ms: r.tls_lifetime_ms,
-            },
+    /// Returns the retry schedule for a lower-case domain.
+    ///
+    /// The short TLS lifetime is meant for other sites, whose faults nobody here can mend. A domain that `is_served`
+    /// has one only if a document other than `*` chooses it. A stored document does not show whether the default was
+    /// chosen, so that counts as no choice.
+    pub(crate) fn retry(&self, domain: &str, is_served: bool) -> RetrySchedule {
+        let mut schedule = RetrySchedule::default();
+        let mut is_chosen = false;
+        if let Some((name, given)) = self.matching(domain).find_map(|d| Some((&d.name, d.retry.as_ref()?))) {
+            is_chosen = name != "*" && given.tls_lifetime_ms != schedule.tls_lifetime_ms;
+            if !given.delays_ms.is_empty() {
+                schedule.delays_ms.clone_from(&given.delays_ms);
+            }
+            schedule.lifetime_ms = given.lifetime_ms;
+            schedule.tls_lifetime_ms = given.tls_lifetime_ms;
         }
+        if is_served && !is_chosen {
+            schedule.tls_lifetime_ms = schedule.lifetime_ms;
+        }
+        schedule
     }
 
     /// Returns whether mail for `domain` with a UTF-8 header is sent to hosts without SMTPUTF8, if a
@@ -63,7 +71,7 @@ impl Destinations {
         self.matching(&domain).find_map(|d| d.sends_utf8_header)
     }
 
-    /// Returns when senders get delay notifications, from the same document as [`Self::retry`].
+    /// Returns when senders get delay notifications, from the same document as the retry schedule.
     pub fn delay_notice(&self, domain: &str) -> DelayNotice {
         let domain = domain.to_ascii_lowercase();
         let found = self.matching(&domain).find(|d| d.retry.is_some());
@@ -76,5 +84,30 @@ impl Destinations {
         let domain = domain.to_ascii_lowercase();
         let found = self.matching(&domain).find(|d| d.tls.is_some())?;
         Some(format!("Destination/{}", found.name))
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use crate::{PolicySnapshot, parse_with_passwords};
+    use sealane_types::HOUR_MS;
+
+    #[test]
+    fn a_served_domain_has_a_tls_lifetime_only_if_its_own_destination_chooses_one() {
+        let served =
+            "kind: Domain\nname: a.example\nrecipients: any\n---\nkind: Domain\nname: .a.example\nrecipients: any";
+        // The hours are those of the served domain, of its served subdomain, and of another site.
+        for (destination, hours) in [
+            ("name: '*'", [120, 120, 24]),
+            ("name: '*'\nretry: { lifetime: 3d, tlsLifetime: 2h }", [72, 72, 2]),
+            ("name: a.example\nretry: { lifetime: 10d }", [240, 120, 24]),
+            ("name: a.example\nretry: { tlsLifetime: 2h }", [2, 120, 24]),
+        ] {
+            let text = format!("{served}\n---\nkind: Destination\n{destination}\n");
+            let policy = PolicySnapshot::new(1, parse_with_passwords(&text, "t").unwrap().0).unwrap();
+            let found = ["A.example", "x.a.example", "b.example"].map(|d| policy.retry(d).tls_lifetime_ms / HOUR_MS);
+            assert_eq!(found, hours, "{destination}");
+        }
     }
 }

@@ -93,7 +93,8 @@ struct YamlRetry {
     /// Default: `5d`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     lifetime: Option<String>,
-    /// Replaces `lifetime` when TLS is the reason why delivery fails. Default: `1d`.
+    /// Replaces `lifetime` when TLS is the reason why delivery fails. It applies to a served domain only if it
+    /// differs from the default, and the Destination is not `*`. Default: `1d`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tls_lifetime: Option<String>,
     /// When the sender is notified that the message is delayed: `10m` or more, or `never`. Default:

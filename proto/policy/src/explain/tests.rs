@@ -149,7 +149,7 @@ because    Domain/example.org: recipients
 to         ann@example.org (Domain/example.org: aliases)
 next hop   imap.example.org:25 (Domain/example.org: route)
 TLS        encrypt (default)
-retries    after 1m, 5m, 15m, 30m, 1h, 1h, 2h, 4h; returned after 5d, or after 1d if TLS fails (default)
+retries    after 1m, 5m, 15m, 30m, 1h, 1h, 2h, 4h; returned after 5d, or after 5d if TLS fails (default)
 limits     20 connections, 100 messages on each (default)
 
 to         bob@partner.example (Domain/example.org: aliases)

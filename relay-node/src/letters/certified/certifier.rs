@@ -130,7 +130,7 @@ fn settled(to: &Mailbox, record: &anyhow::Result<v1::CertifiedRecord>) -> Option
 
 /// Returns the time to answer an offer. Every attempt gets the same result, and so signs the same offer.
 fn answer_period(lease: &Lease, policy: &PolicySnapshot) -> v1::LetterPeriod {
-    let lifetime = Lifetime::of(lease, policy.destinations().retry(lease.envelope.destination.as_str()).lifetime_ms);
+    let lifetime = Lifetime::of(lease, policy.retry(lease.envelope.destination.as_str()).lifetime_ms);
     let period = lifetime.period_from(lifetime.begins_ms);
     v1::LetterPeriod {
         length_ms: period.length_ms.min(ANSWER_PERIOD_MS),

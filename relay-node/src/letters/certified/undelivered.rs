@@ -14,7 +14,7 @@ use std::slice;
 /// Whether there is no more point in mailing the message: the next hop has refused it, or still defers
 /// it when only the time to read it is left.
 fn is_given_up(outcome: &RecipientOutcome, lease: &Lease, policy: &PolicySnapshot) -> bool {
-    let retry = policy.destinations().retry(lease.envelope.destination.as_str());
+    let retry = policy.retry(lease.envelope.destination.as_str());
     let length_ms = if outcome.tls_caused { retry.tls_lifetime_ms.min(retry.lifetime_ms) } else { retry.lifetime_ms };
     outcome.is_from_next_hop()
         && match outcome.kind {

@@ -89,7 +89,7 @@ impl Pickups {
         let plan = lease.plan.as_deref().cloned().unwrap_or_default();
         // Forwarded mail with a sender of ours may be a forgery, so the notice must not speak in that name.
         let from = lease.envelope.reverse_path.mailbox().filter(|from| !plan.forwarded || policy.is_outsider(from));
-        let usual_ms = policy.destinations().retry(lease.envelope.destination.as_str()).lifetime_ms;
+        let usual_ms = policy.retry(lease.envelope.destination.as_str()).lifetime_ms;
         let lifetime = Lifetime::of(lease, plan.pickup_lifetime_ms(usual_ms));
         let period = lifetime.period_within(world::now_ms(), plan.link_lifetime_ms);
         let op = subject.op(Step::Register(v1::PickupRegistration {

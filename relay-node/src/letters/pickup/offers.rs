@@ -74,8 +74,7 @@ impl Pickups {
         if self.context.url.is_none() || self.client.advance(&look).await?.letter.is_none() {
             return Ok(None);
         }
-        let lifetime =
-            Lifetime::of(lease, policy.destinations().retry(lease.envelope.destination.as_str()).lifetime_ms);
+        let lifetime = Lifetime::of(lease, policy.retry(lease.envelope.destination.as_str()).lifetime_ms);
         let keeping =
             v1::PickupKeeping { until_ms: lifetime.period_from(world::now_ms()).latest_end_ms, reply: refusal, tls };
         let keep = subject.op(Step::Keep(Box::new(keeping)));
