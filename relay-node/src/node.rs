@@ -73,7 +73,8 @@ async fn serve(config: &RelayNodeConfig, identity: Identity, stop: CancellationT
     // The transports: SMTP, and the HTTPS port with the API and the pick-up pages.
     let tls = certificates.public;
     let acceptor = delivery.acceptor.clone();
-    let ingress = Arc::new(IngressContext::new(config, tls.clone(), acceptor, metrics.ingress)?);
+    let ingress =
+        Arc::new(IngressContext::new(config, tls.clone(), cluster.identity.clone(), acceptor, metrics.ingress)?);
     tasks.spawn(ingress.tls_refusals().upload(cluster.transport, tasks.end()));
     let api_requests = TaskTracker::new();
     if let Some(port) = listeners.https {

@@ -37,8 +37,13 @@ use std::{
     net::IpAddr,
     path::Path,
     sync::{Arc, LazyLock},
+    time::Duration,
 };
 use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo, X509Certificate, X509Version};
+
+/// The SNI name with which a client on a relay's own machine asks for the relay's identity, in place of its public
+/// certificate.
+pub const OWN_RELAY_NAME: &str = "relay.sealane.internal";
 
 static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> =
     LazyLock::new(|| identity::provider().signature_verification_algorithms);
@@ -159,6 +164,9 @@ pub enum ServerTrust {
     Roots(Roots, Vec<ServerName<'static>>),
     /// Its key is pinned.
     Pins(Vec<Vec<u8>>),
+    /// These CAs of a cluster have issued it to a relay, at any time. Neither its dates nor revocations are checked,
+    /// so this is only for a server on a loopback address.
+    OwnRelay(Roots),
     /// Only that its key has signed the handshake. The caller checks it before it sends anything.
     CheckedAfterHandshake,
 }
@@ -247,6 +255,14 @@ impl ServerCertVerifier for ServerTrust {
             Self::Roots(roots, names) => {
                 let verified = roots.verify(own, intermediates, names, now);
                 verified.map_err(|error| explained(error, own))?;
+            }
+            Self::OwnRelay(roots) => {
+                let identity = identity::peer_certificate(std::slice::from_ref(own)).ok();
+                let identity = identity.filter(|(workload, ..)| workload.role == identity::Role::Relay);
+                let (.., facts) = identity.ok_or_else(|| refusal("it is not the identity of a relay node"))?;
+                let issued = UnixTime::since_unix_epoch(Duration::from_millis(facts.not_before_ms));
+                let own = ParsedCertificate::try_from(own)?;
+                verify_server_cert_signed_by_trust_anchor(&own, &roots.store, intermediates, issued, ALGORITHMS.all)?;
             }
             Self::Pins(pins) if is_pinned(own, pins) != Some(true) => {
                 return Err(refusal("its public key is not in tls.pins"));

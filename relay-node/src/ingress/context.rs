@@ -7,7 +7,7 @@ use crate::{
     metrics::IngressMetrics,
 };
 use sealane_policy::PolicySnapshot;
-use sealane_runtime::reload::Live;
+use sealane_runtime::{identity::Identity, reload::Live};
 use sealane_smtp::server::{Listener, ServerConfig};
 use sealane_types::Network;
 use std::{net::IpAddr, sync::Arc, time::Duration};
@@ -22,6 +22,7 @@ pub struct IngressContext {
     pub(super) limits: SessionLimits,
     pub(super) drain_timeout: Duration,
     pub(super) tls: Arc<Live<PublicTls>>,
+    pub(super) identity: Identity,
     pub(super) max_connections: usize,
     pub(super) max_per_address: usize,
     pub(super) metrics: IngressMetrics,
@@ -37,6 +38,7 @@ impl IngressContext {
     pub fn new(
         config: &RelayNodeConfig,
         tls: Arc<Live<PublicTls>>,
+        identity: Identity,
         acceptor: Arc<Acceptor>,
         metrics: IngressMetrics,
     ) -> anyhow::Result<Self> {
@@ -50,6 +52,7 @@ impl IngressContext {
             limits: config.sessions.clone(),
             drain_timeout: config.drain_timeout.0,
             tls,
+            identity,
             max_connections: config.connections,
             max_per_address: config.connections_per_address,
             metrics,

@@ -255,7 +255,7 @@ impl Relay {
         }
         change(&mut services, &mut config);
         let acceptor = Arc::new(Acceptor::new(&config, services));
-        let context = Arc::new(IngressContext::new(&config, tls, acceptor, metrics).unwrap());
+        let context = Arc::new(IngressContext::new(&config, tls, fakes::identity(), acceptor, metrics).unwrap());
         let tls_refusals = context.tls_refusals();
         let api = Api::new(&config, context.clone(), suppressions, TaskTracker::new());
         let web = HttpsServer::new(&config, context.tls.clone(), None, axum::Router::new());

@@ -2,6 +2,8 @@
 //! certificates.
 mod choice;
 
+pub(super) use choice::for_local_client;
+
 use crate::{
     auth::client_certificates::OptionalClientAuth,
     config::PublicCertificate,

@@ -19,6 +19,8 @@ use sealane_client::{DeliverClient, Members, SubmitClient, SuppressionClient, Th
 use sealane_content::MAX_MESSAGE_BYTES;
 use sealane_evidence::SigningKey;
 use sealane_policy::PolicySnapshot;
+use sealane_runtime::identity::Identity;
+use sealane_test_kit::pki;
 use std::sync::Arc;
 use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -60,6 +62,12 @@ pub(crate) fn throttle() -> Throttle {
 
 pub(crate) fn authenticator() -> Authenticator {
     Authenticator::new(&LoginConfig::default(), throttle().into(), Arc::default()).unwrap()
+}
+
+pub(crate) fn identity() -> Identity {
+    let authority = pki::Authority::new();
+    let own = authority.issue_with(&[], |params| pki::add_workload(params, "spiffe://mail/relay/relay-1"));
+    Identity::from_pem(&own.certificate, &own.key, &authority.pem).unwrap()
 }
 
 /// Returns a protector that signs traces with `trace_key`, if there is one.

@@ -42,8 +42,7 @@ impl Machine {
         fs::set_permissions(&aliases, std::os::unix::fs::PermissionsExt::from_mode(0o644))?;
         let config = read("sendmail.yaml")?
             .replace("127.0.0.1:587", &layout.relays[0].submission.to_string())
-            .replace("  names: [", "  names: [localhost, ")
-            .replace("/etc/sealane/mx.crt", &layout.ca().display().to_string());
+            .replace("/etc/sealane/ca.crt", &layout.ca().display().to_string());
         let senders = format!("senders: {{ {}: [{}] }}", account.trim(), FOREIGN[1]);
         let config = format!("{config}{senders}\naliases: {}\n", aliases.display());
         fs::write(folder.join("sendmail.yaml"), config)?;
@@ -201,12 +200,20 @@ async fn without_a_spool_the_exit_code_of_sendmail_is_the_relays_answer() -> Res
     let delivered = machine.delivered().await?;
     ensure!(matches!(&delivered[..], [one] if one.ends_with("Direct\r\n")), "{delivered:?}");
 
-    // Without the cluster's CA, the relay's certificate does not verify.
+    // The relay is not believed under the CA of another cluster, nor without one.
     let path = machine.folder.join("sendmail.yaml");
     let config = fs::read_to_string(&path)?;
-    fs::write(&path, config.replace("  trustedCas:", "# trustedCas:"))?;
-    machine.send(&CRON, "", 75)?;
-    fs::write(&path, config)?;
+    let with_tls = |lines: &str| fs::write(&path, config.replace("  clusterCa:", lines));
+    let other = machine.folder.join("etc/sealane/ca.crt");
+    for lines in [&format!("  clusterCa: {}\n#", other.display()), "  names: [localhost]\n#"] {
+        with_tls(lines)?;
+        machine.send(&CRON, "", 75)?;
+    }
+    // The public certificate can be verified instead. Beside the cluster's CA, the settings for it play no part.
+    for lines in ["  names: [localhost]\n  trustedCas:", "  names: [a.example]\n  trustedCas: /none\n  clusterCa:"] {
+        with_tls(lines)?;
+        machine.send(&CRON, "", 0)?;
+    }
     machine.cluster.kill(RELAY)?;
     machine.send(&CRON, "", 75)?;
     machine.cluster.start(RELAY)?;

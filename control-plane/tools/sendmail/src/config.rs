@@ -176,6 +176,9 @@ pub(crate) struct Tls {
     pub(crate) names: Vec<String>,
     /// The accepted public keys. If there are any, they alone decide.
     pub(crate) pins: Vec<KeyPin>,
+    /// A file with the cluster's CA. It replaces the other fields for a relay on a loopback address, which must then
+    /// show its identity.
+    pub(crate) cluster_ca: Option<PathBuf>,
 }
 
 #[derive(Debug, Clone, Copy, Deserialize)]

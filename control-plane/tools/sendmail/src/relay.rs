@@ -1,12 +1,12 @@
 //! Drives the SMTP client session on a connection to a relay.
 use crate::{
-    config::{Config, RelayAddress},
+    config::{Config, RelayAddress, Tls},
     envelope::{Message, describe},
 };
 use bytes::BytesMut;
-use sealane_runtime::server_trust::{Roots, ServerTrust, server_name, use_system_roots};
+use sealane_runtime::server_trust::{OWN_RELAY_NAME, Roots, ServerTrust, server_name, use_system_roots};
 use sealane_smtp::client::{Action, ClientConfig, ClientSession, DotStuffer, Failure, PeerKind, RecipientOutcome};
-use std::{io, sync::Arc, time::Duration};
+use std::{io, net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::TcpStream,
@@ -39,18 +39,9 @@ impl Connection {
     /// Connects and logs in to the first relay with which that succeeds. The error has the reason for each.
     pub(crate) async fn open(config: &Config, hostname: &str) -> Result<Self, String> {
         use_system_roots(config.system_roots);
-        // The file is read for each connection, because it may be a certificate that is renewed.
-        let roots = match config.tls.trusted_cas.clone() {
-            Some(file) => crate::spool::blocking(move || Roots::public().with_file(&file))
-                .await
-                .map_err(|error| format!("tls.trustedCas: {error:#}"))?,
-            None => Roots::public(),
-        };
-        let trust = ServerTrust::new(roots, &config.tls.names, &config.tls.pins);
-        let tls = TlsConnector::from(trust.client_config());
         let mut reasons = Vec::new();
         for relay in &config.relays {
-            match Box::pin(Self::open_one(config, hostname, relay, &tls)).await {
+            match Box::pin(Self::open_one(config, hostname, relay)).await {
                 Ok(connection) => return Ok(connection),
                 Err(error) => reasons.push(format!("{relay}: {error}")),
             }
@@ -58,16 +49,18 @@ impl Connection {
         Err(reasons.join("; "))
     }
 
-    async fn open_one(config: &Config, hostname: &str, relay: &RelayAddress, tls: &TlsConnector) -> io::Result<Self> {
+    async fn open_one(config: &Config, hostname: &str, relay: &RelayAddress) -> io::Result<Self> {
         let timeout = config.limits.timeout.0;
-        let name = server_name(&relay.host).ok_or(io::ErrorKind::InvalidInput)?;
+        let tcp = within(timeout, TcpStream::connect((&*relay.host, relay.port))).await?;
+        tcp.set_nodelay(true)?;
+        let (trust, name) = requirement(&config.tls, relay, tcp.peer_addr()?.ip()).await?;
+        let tls = TlsConnector::from(trust.client_config());
+        let name = server_name(name).ok_or(io::ErrorKind::InvalidInput)?;
         let secure = async |stream: Box<dyn Stream>| -> io::Result<Box<dyn Stream>> {
             let handshake = Box::pin(tls.connect(name.clone(), stream));
             let secured: Box<dyn Stream> = Box::new(within(timeout, handshake).await?);
             Ok(secured)
         };
-        let tcp = within(timeout, TcpStream::connect((&*relay.host, relay.port))).await?;
-        tcp.set_nodelay(true)?;
         let mut connection = Self {
             session: ClientSession::new(ClientConfig {
                 hostname: hostname.to_owned(),
@@ -181,6 +174,25 @@ impl Connection {
         })
         .await
     }
+}
+
+/// Returns what the relay at `address` must prove, and the name to ask it for. Files are read for each connection,
+/// because they may be renewed.
+async fn requirement<'a>(tls: &Tls, relay: &'a RelayAddress, address: IpAddr) -> io::Result<(ServerTrust, &'a str)> {
+    if let Some(file) = tls.cluster_ca.clone().filter(|_| address.to_canonical().is_loopback()) {
+        let roots = with_file(Roots::default(), "tls.clusterCa", file).await?;
+        return Ok((ServerTrust::OwnRelay(roots), OWN_RELAY_NAME));
+    }
+    let roots = match tls.trusted_cas.clone() {
+        Some(file) => with_file(Roots::public(), "tls.trustedCas", file).await?,
+        None => Roots::public(),
+    };
+    Ok((ServerTrust::new(roots, &tls.names, &tls.pins), &relay.host))
+}
+
+async fn with_file(roots: Roots, field: &str, file: PathBuf) -> io::Result<Roots> {
+    let added = crate::spool::blocking(move || roots.with_file(&file)).await;
+    added.map_err(|error| io::Error::other(format!("{field}: {error:#}")))
 }
 
 pub(crate) async fn within<T, E: From<io::Error>>(

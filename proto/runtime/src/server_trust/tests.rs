@@ -74,3 +74,23 @@ async fn the_system_store_is_read_again_and_only_its_cas_count() {
     tokio::time::advance(std::time::Duration::from_secs(5)).await;
     assert!(store.current().is_empty());
 }
+
+#[test]
+fn the_own_relay_needs_its_role_and_the_clusters_ca_but_no_valid_dates() {
+    let [cluster, other] = [(); 2].map(|()| Authority::new());
+    let trust = ServerTrust::OwnRelay(cluster.roots.clone().into());
+    for (authority, role, year, expected) in [
+        (&cluster, "relay", 2001, true),
+        (&cluster, "relay", 2090, true),
+        (&cluster, "viewer", 2001, false),
+        (&other, "relay", 2001, false),
+    ] {
+        let issued = authority.issue_with(&[], |params| {
+            pki::add_workload(params, &format!("spiffe://mail/{role}/one"));
+            params.not_before = rcgen::date_time_ymd(year, 1, 1);
+            params.not_after = rcgen::date_time_ymd(year + 1, 1, 1);
+        });
+        assert_eq!(accepts(&trust, &issued.certificate, OWN_RELAY_NAME), expected, "{role} {year}");
+    }
+    assert!(!accepts(&trust, &cluster.issue(&[OWN_RELAY_NAME]).certificate, OWN_RELAY_NAME));
+}

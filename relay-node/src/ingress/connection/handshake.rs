@@ -3,7 +3,7 @@ use super::{Connection, Disconnect};
 use crate::{
     accept::future_release_offer,
     auth::{client_certificates::proved_chain, login::Login},
-    ingress::stream::Stream,
+    ingress::{stream::Stream, tls::for_local_client},
     metrics::Refusal,
     tls::{failed_with_client, tls_facts},
 };
@@ -59,7 +59,9 @@ impl Connection {
             Listener::SmtpsRelay => &tls.relays,
             _ => &tls.config,
         };
-        let accept = TlsAcceptor::from(config.clone()).accept(ReadAhead::new(tcp));
+        let is_local = self.peer.ip().to_canonical().is_loopback() && !self.hidden;
+        let config = if is_local { for_local_client(config, self.context.identity.clone()) } else { config.clone() };
+        let accept = TlsAcceptor::from(config).accept(ReadAhead::new(tcp));
         let accepted = timeout(self.context.limits.handshake_timeout.0, accept).await;
         // A load balancer's health check connects and closes at once. Do not record it as a client
         // that failed at TLS.

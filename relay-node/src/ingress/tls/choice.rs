@@ -1,10 +1,12 @@
 //! Selects the server certificate for a client's handshake.
 use crate::tls::is_valid_for;
 use rustls::{
+    ServerConfig,
     pki_types::ServerName,
     server::{ClientHello, ResolvesServerCert},
     sign::CertifiedKey,
 };
+use sealane_runtime::{identity::Identity, server_trust::OWN_RELAY_NAME};
 use std::sync::Arc;
 
 /// A certificate resolver. Among the certificates whose key type the client supports, it picks the
@@ -29,6 +31,31 @@ impl ResolvesServerCert for Choice {
         let shown = named.or_else(|| self.0.iter().find(usable));
         shown.or(self.0.first()).cloned()
     }
+}
+
+/// The resolver for clients on this machine. Its `sendmail` asks for the relay's identity, so that it does not depend on
+/// the public certificate.
+#[derive(Debug)]
+struct LocalChoice {
+    public: Arc<dyn ResolvesServerCert>,
+    identity: Identity,
+}
+
+impl ResolvesServerCert for LocalChoice {
+    fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
+        if hello.server_name() == Some(OWN_RELAY_NAME) {
+            self.identity.server_config().cert_resolver.resolve(hello)
+        } else {
+            self.public.resolve(hello)
+        }
+    }
+}
+
+/// Returns a configuration like `public` that also shows `identity`, to a client that asks for it.
+pub(in crate::ingress) fn for_local_client(public: &ServerConfig, identity: Identity) -> Arc<ServerConfig> {
+    let mut config = public.clone();
+    config.cert_resolver = Arc::new(LocalChoice { public: public.cert_resolver.clone(), identity });
+    Arc::new(config)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 use super::{
     PASSWORD_LEN,
     files::{FileSet, Owner, Target},
-    plan::{self, Machine, list, quoted},
+    plan::{CA, Machine, list, quoted},
     random_text, services,
 };
 use sealane_sendmail::CONFIG_PATH;
@@ -15,10 +15,6 @@ const UNIT: &str = "sealane-sendmail.service";
 /// Returns the configuration and the Submitter, which share a new password. Accounts get the first of `domains`.
 pub(super) fn files(machine: &Machine, domains: &[String]) -> Option<FileSet> {
     let password = quoted(&random_text(PASSWORD_LEN));
-    let trusted = match machine.acme {
-        Some(_) => String::new(),
-        None => format!("  trustedCas: {}.crt\n", plan::PUBLIC),
-    };
     // A served domain has mailboxes and aliases of its own, which /etc/aliases must not override.
     let local_names = if domains.contains(&machine.hostname) {
         String::new()
@@ -28,11 +24,10 @@ pub(super) fn files(machine: &Machine, domains: &[String]) -> Option<FileSet> {
     let configuration = format!(
         "# Written by sealane. docs/sendmail.md describes every field. After a change: systemctl restart {UNIT}\n\
          relays: [\"127.0.0.1:587\"]\ndomain: {}\n{local_names}login:\n  username: sendmail\n  password: {password}\n\
-         tls:\n  names: [{}]\n{trusted}\
+         systemRoots: true\ntls:\n  clusterCa: {CA}\n\
          # The addresses that accounts other than root may use besides their own:\n\
          # senders:\n#   www-data: [shop@example.org]\n",
         quoted(domains.first()?),
-        quoted(&machine.hostname),
     );
     let senders = domains.iter().flat_map(|d| [format!("@{d}"), format!("@.{d}")]);
     let policy = format!(
