@@ -42,3 +42,4 @@ pub use queue_control::QueueControl;
 pub use report::metrics::{ConnectionKind, DeliveryMetrics};
 pub(crate) use run::{Channels, run};
 pub use sealane_config::relay::DeliveryOptions;
+pub(crate) use send::oauth::RefreshTokens;

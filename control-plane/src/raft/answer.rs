@@ -49,6 +49,7 @@ from_answer! {
     v1::NodeAllocated: Answer::Node(node) => node,
     v1::PickupReply: Answer::Pickup(reply) => *reply,
     v1::RecipientLetters: Answer::Letters(letters) => letters,
+    v1::RefreshTokenRecord: Answer::RefreshToken(record) => *record,
     v1::RestoreRecord: Answer::Restore(record) => *record,
     v1::StsPolicyKept: Answer::StsPolicy(kept) => kept,
     v1::SuppressionsChanged: Answer::Suppressions(changed) => changed,

@@ -2,6 +2,7 @@
 mod history;
 pub mod learnt_keys;
 pub mod owners;
+pub(crate) mod refresh_tokens;
 pub mod revoked_api_keys;
 pub mod secrets;
 pub mod suppressions;
@@ -132,6 +133,7 @@ pub(crate) fn apply_policy<T: WriteTables>(
         s.tables.put(Table::Policy, b"", &reply.revision.to_be_bytes());
         let origin = v1::WebhookOrigin { revision: reply.revision, at_ms: s.now };
         webhooks::record_origins(s.tables, origin, &reply.created, &reply.removed);
+        refresh_tokens::drop_unused(s.tables)?;
         let describe = |keys: &[String]| named(s, keys, || format!("{keys:?}"));
         let mut what = format!(
             "created {}, updated {}, removed {}",

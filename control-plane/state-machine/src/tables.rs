@@ -110,11 +110,13 @@ pub enum Table {
     DmarcReceived = 60,
     /// kind (u8), name → `Observation`
     Observation = 61,
+    /// `OauthClient::refresh_token_key` → `RefreshTokenRecord`
+    RefreshToken = 63,
 }
 
 impl Table {
     /// All tables.
-    pub const ALL: [Table; 45] = [
+    pub const ALL: [Table; 46] = [
         Table::Message,
         Table::Recipient,
         Table::Dedupe,
@@ -160,6 +162,7 @@ impl Table {
         Table::DmarcReport,
         Table::DmarcReceived,
         Table::Observation,
+        Table::RefreshToken,
     ];
 
     /// Returns the table with this on-disk number.

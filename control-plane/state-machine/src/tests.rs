@@ -34,6 +34,7 @@ mod owners;
 mod pickup;
 mod policy_history;
 mod policy_secrets;
+mod refresh_tokens;
 mod refusals;
 mod report;
 mod reports;

@@ -81,6 +81,7 @@ fn main() -> Result<()> {
         .boxed(".sealane.v1.CommandReply.result.pickup")
         .boxed(".sealane.v1.Command.op.pickup")
         .boxed(".sealane.v1.CommandReply.result.acme")
+        .boxed(".sealane.v1.CommandReply.result.refresh_token")
         .boxed(".sealane.v1.Command.op.acme")
         .boxed(".sealane.v1.Command.op.learnt_key")
         .boxed(".sealane.v1.Command.op.put_observation")

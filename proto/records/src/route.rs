@@ -1,5 +1,7 @@
 //! The entries of a route, and how delivery to a Unix socket is recorded.
 use crate::v1;
+use bytes::Bytes;
+use sha2::{Digest, Sha256};
 use std::iter::once;
 
 impl v1::Route {
@@ -28,6 +30,16 @@ impl v1::Route {
             0 => 25,
             port => port,
         }
+    }
+}
+
+impl v1::OauthClient {
+    /// Returns the key under which the successors of this client's refresh token are stored, if it has one. Another
+    /// token in the policy has another key. It is part of the disk format.
+    pub fn refresh_token_key(&self) -> Option<Bytes> {
+        let parts = [&self.token_url, &self.client_id, &self.refresh_token].map(String::as_str);
+        let has_token = self.grant() == v1::oauth_client::Grant::RefreshToken;
+        has_token.then(|| Sha256::digest(parts.join("\0")).to_vec().into())
     }
 }
 

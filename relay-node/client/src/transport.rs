@@ -1,14 +1,19 @@
 //! Access to cluster-wide state about other mail systems: cached MTA-STS policies, clients refused
-//! for lack of TLS, and message counts for source addresses that are warming up.
+//! for lack of TLS, message counts for source addresses that are warming up, and rotated refresh tokens.
 use crate::{
     any_node::{AnyNode, COMMIT_TIMEOUT},
     members::{Members, NodeChannel},
 };
+use sealane_runtime::grpc::is_unknown_method;
 use sealane_wire::v1::{self, transport_client::TransportClient as Calls};
 use std::time::Duration;
+use tonic::{Code, Status};
 
 /// Timeout for a read from one node.
 const READ_TIMEOUT: Duration = Duration::from_millis(700);
+
+/// How long a call about a refresh token waits for a leader, or for another relay's request to the token endpoint.
+const REFRESH_TOKEN_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A client for the shared transport state. Every node has a replica, so any node can be asked.
 #[derive(Debug, Clone)]
@@ -57,6 +62,22 @@ impl TransportClient {
             async move { calls.note_tls_refusals(request).await }
         });
         reply.await.map(drop)
+    }
+
+    /// Leases or releases a refresh token. Returns `None` if a node is too old to keep such tokens.
+    pub async fn use_refresh_token(&self, op: v1::RefreshTokenOp) -> Result<Option<v1::RefreshTokenRecord>, Status> {
+        fn is_too_old(status: &Status) -> bool {
+            matches!(status.code(), Code::FailedPrecondition | Code::Unimplemented) || is_unknown_method(status)
+        }
+        let is_final = |status: &Status| is_too_old(status) || status.code() == Code::InvalidArgument;
+        let reply = self.0.ask_leader(REFRESH_TOKEN_TIMEOUT, is_final, |line| {
+            let op = op.clone();
+            async move { Calls::new(line).use_refresh_token(op).await }
+        });
+        match reply.await {
+            Err(status) if is_too_old(&status) => Ok(None),
+            reply => reply.map(Some),
+        }
     }
 
     async fn ask<T, F>(&self, timeout: Duration, call: impl Fn(Calls<NodeChannel>) -> F) -> anyhow::Result<T>

@@ -26,7 +26,11 @@ use super::{
     prepare::signing::Signing,
     report::route_log::{Opening, RouteLog},
     send::{
-        connect::Connector, connection::Connection, dead_hosts::DeadHosts, login::RefusedLogins, oauth::AccessTokens,
+        connect::Connector,
+        connection::Connection,
+        dead_hosts::DeadHosts,
+        login::RefusedLogins,
+        oauth::{AccessTokens, RefreshTokens},
         pool::Pool,
     },
 };
@@ -62,6 +66,7 @@ pub(crate) struct Services {
     /// Finds the next hops of a destination.
     pub(crate) resolver: Arc<Resolver>,
     pub(crate) tls: TlsConnector,
+    pub(crate) refresh_tokens: RefreshTokens,
     /// The queue in which newly accepted mail is signed with DKIM.
     pub(crate) signing_queue: Arc<SigningQueue>,
     /// Signs, encrypts and decrypts content for domains.
@@ -137,7 +142,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     /// Creates the delivery engine. `hostname` is our name in EHLO.
     pub(crate) fn new(hostname: String, options: DeliveryOptions, control: C, services: Services) -> Self {
         let Services { resolver, tls, metrics, .. } = services;
-        let tokens = AccessTokens::new(tls.roots().clone());
+        let tokens = AccessTokens::new(tls.roots().clone(), services.refresh_tokens);
         let connector = Connector::new(hostname, tls, resolver.guard(), options.clone());
         let pool = Arc::new(Pool::new(options.idle.0));
         let slots = SlotTable::new(metrics.clone());

@@ -140,7 +140,13 @@ impl Services {
         };
         tasks.spawn_until_end(health.run(HealthClient::new(members())));
 
+        let transport = cluster.transport.clone();
+        let refresh_tokens = delivery::RefreshTokens(Arc::new(move |op| {
+            let transport = transport.clone();
+            Box::pin(async move { transport.use_refresh_token(op).await })
+        }));
         let delivery = delivery::Services {
+            refresh_tokens,
             policy: cluster.policy.clone(),
             resolver: resolver(),
             tls: certificates.connector(internet.roots.clone()),

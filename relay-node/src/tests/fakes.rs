@@ -138,6 +138,8 @@ pub(crate) fn delivery_services(policy: Policy) -> crate::delivery::Services {
     crate::delivery::Services {
         policy,
         resolver: accept.resolver.clone(),
+        // As with a cluster that is too old to keep them.
+        refresh_tokens: crate::delivery::RefreshTokens(Arc::new(|_| Box::pin(async { Ok(None) }))),
         tls: crate::tls::TlsConnector::with_roots(rustls::RootCertStore::empty()),
         signing_queue: accept.handover.signing_queue.clone(),
         protector: accept.protector.clone(),

@@ -1,5 +1,5 @@
 //! The `Transport` gRPC service, through which relays share MTA-STS policies, TLS and DMARC
-//! reports, TLS refusals and warm-up counts.
+//! reports, TLS refusals, warm-up counts and refresh tokens.
 use crate::{
     caller_view::CallerView, members::proposer::Proposer, policy_view::PolicyView, queue::dispatch::Dispatch,
     raft::Groups, relay_reports::RelayReports, service::refusal,
@@ -177,6 +177,19 @@ impl Transport for TransportRpc {
         let op = Op::CountWarmUp(asked);
         let counted: v1::Counted = self.proposer.ask_or(GroupId::META, op, refusal::invalid_argument).await?;
         Ok(Response::new(v1::CountWarmUpReply { counted: counted.effective > 0 }))
+    }
+
+    async fn use_refresh_token(
+        &self,
+        request: Request<v1::RefreshTokenOp>,
+    ) -> Result<Response<v1::RefreshTokenRecord>, Status> {
+        let asked = request.into_inner();
+        let op = Op::RefreshToken(asked.clone());
+        let record: v1::RefreshTokenRecord = self.proposer.ask_or(GroupId::META, op, refusal::invalid_argument).await?;
+        if matches!(asked.step, Some(v1::refresh_token_op::Step::Lease(holder)) if holder != record.holder) {
+            return Err(Status::unavailable("another relay node is using the refresh token"));
+        }
+        Ok(Response::new(record))
     }
 
     async fn list_warm_ups(

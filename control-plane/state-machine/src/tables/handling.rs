@@ -78,7 +78,7 @@ impl Table {
             Self::Account => (Encrypted, Eventually, Keeps),
             Self::ClosedDay => (Encrypted, WhenDeleted, Keeps),
 
-            Self::TraceKey => (Encrypted, WhenChanged, NoAddress),
+            Self::TraceKey | Self::RefreshToken => (Encrypted, WhenChanged, NoAddress),
             Self::TraceBatch => (Encrypted, WhenDeleted, NoAddress),
             Self::TraceLog | Self::Checkpoint => (Encrypted, Eventually, NoAddress),
             Self::Certified | Self::Pickup => (Encrypted, WhenChanged, Removes),

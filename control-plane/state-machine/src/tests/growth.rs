@@ -51,7 +51,7 @@ fn growth(table: Table) -> Growth {
         | Table::Account
         // As large as the cluster and its policy.
         | Table::Clock | Table::Cluster | Table::Node | Table::Placement | Table::Policy
-        | Table::WebhookOrigin | Table::WebhookProgress
+        | Table::WebhookOrigin | Table::WebhookProgress | Table::RefreshToken
         | Table::Hold => Growth::Bounded,
         Table::TraceLog => Growth::Per(Event::LogEntry, 230),
         Table::Checkpoint => Growth::Per(Event::Day, 550),

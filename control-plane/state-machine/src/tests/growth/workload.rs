@@ -340,6 +340,10 @@ impl Workload {
                 ..Default::default()
             }));
         }
+        let (policy, key) = crate::tests::refresh_tokens::policy_with("first");
+        self.groups.commit(0, policy);
+        let step = Some(v1::refresh_token_op::Step::Lease(1));
+        self.groups.commit(0, Op::RefreshToken(v1::RefreshTokenOp { key, step }));
         let progress = v1::RecordWebhookProgressOp {
             name: "app".into(),
             progress: Some(v1::WebhookProgress { position: u64::MAX, ..Default::default() }),

@@ -50,6 +50,8 @@ pub(super) enum TokenError {
     Status(u16),
     #[error("the response of the token endpoint has no usable bearer token")]
     NoToken,
+    #[error("the control plane has not handed out the refresh token")]
+    NoLease,
 }
 
 impl TokenError {

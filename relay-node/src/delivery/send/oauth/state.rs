@@ -1,5 +1,6 @@
 //! When the token endpoint of one OAuth client is asked, and with which refresh token. No I/O.
 use super::endpoint::{IssuedToken, TokenError};
+use sealane_wire::v1;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -14,7 +15,13 @@ const MAX_BACKOFF: Duration = Duration::from_secs(300);
 pub(super) struct TokenState {
     token: Option<AccessToken>,
     /// The refresh token that the endpoint has issued in place of the policy's (RFC 6749 section 6).
-    rotated: Option<String>,
+    rotated: Option<v1::RotatedToken>,
+    /// Whether the policy's refresh token is used although there is a `rotated` one.
+    falls_back: bool,
+    /// The number under which leases on the refresh token are asked for, once one was.
+    holder: Option<u64>,
+    /// The epoch of the latest lease, or 0.
+    epoch: u64,
     /// The failure of the latest request.
     failure: Option<Backoff>,
 }
@@ -49,7 +56,24 @@ impl TokenState {
 
     /// Returns the refresh token that replaces the policy's, if there is one.
     pub(super) fn refresh_token(&self) -> Option<&str> {
-        self.rotated.as_deref()
+        self.rotated.as_ref().filter(|_| !self.falls_back).map(|token| token.value.as_str())
+    }
+
+    pub(super) fn rotated(&self) -> Option<v1::RotatedToken> {
+        self.rotated.clone()
+    }
+
+    pub(super) fn holder(&mut self) -> u64 {
+        *self.holder.get_or_insert_with(|| rand::random::<u64>().max(1))
+    }
+
+    /// Takes the cluster's refresh token, unless this relay has a later one that it could not hand in.
+    pub(super) fn begin_lease(&mut self, lease: v1::RefreshTokenRecord) {
+        self.epoch = lease.epoch;
+        if lease.token.as_ref().map(|token| token.epoch) > self.rotated.as_ref().map(|token| token.epoch) {
+            self.rotated = lease.token;
+            self.falls_back = false;
+        }
     }
 
     /// Records the response to a request that was sent at `asked`, and returns what to use now.
@@ -67,15 +91,18 @@ impl TokenState {
                     renew_at: expires_at - RENEWAL_MARGIN.min(issued.lifetime / 2),
                     expires_at,
                 });
-                self.rotated = issued.refresh_token.or(self.rotated.take());
+                if let Some(value) = issued.refresh_token {
+                    self.rotated = Some(v1::RotatedToken { value, epoch: self.epoch });
+                    self.falls_back = false;
+                }
                 self.failure = None;
                 return Ok(issued.access_token);
             }
             Err(error) => error,
         };
         if error.is_invalid_grant() {
-            // The policy's refresh token may have outlived its replacement.
-            self.rotated = None;
+            // The policy's refresh token may have outlived its replacement. If it is refused too, they take turns.
+            self.falls_back = !self.falls_back;
         }
         let doubled = self.failure.as_ref().map(|f| MAX_BACKOFF.min(2 * f.pause));
         let reason = error.to_string();
@@ -142,12 +169,14 @@ mod tests {
     fn a_rotated_refresh_token_is_used_until_the_endpoint_refuses_it() {
         let mut state = TokenState::default();
         let now = Instant::now();
-        let refused = TokenError::Refused { code: "invalid_grant".to_owned(), description: String::new() };
+        let refused = || TokenError::Refused { code: "invalid_grant".to_owned(), description: String::new() };
         for (response, expected) in [
             (issued(60, Some("second")), Some("second")),
             (issued(60, None), Some("second")),
             (Err(TokenError::Timeout), Some("second")),
-            (Err(refused), None),
+            (Err(refused()), None),
+            (issued(60, None), None),
+            (Err(refused()), Some("second")),
         ] {
             let _ = state.record(response, now, now);
             assert_eq!(state.refresh_token(), expected);
