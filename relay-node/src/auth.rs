@@ -10,7 +10,7 @@ pub(crate) mod client_certificates;
 mod directory;
 pub(crate) mod login;
 pub(crate) mod throttle;
-mod tokens;
+pub(crate) mod tokens;
 
 /// Checks that `issuers` can serve as trust anchors for client certificates.
 pub(crate) fn check_client_ca(issuers: &[rustls::pki_types::CertificateDer<'static>]) -> anyhow::Result<()> {

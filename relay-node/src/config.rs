@@ -75,9 +75,9 @@ pub(crate) fn hooks(config: &RelayNodeConfig) -> Result<Hooks, ConfigError> {
 }
 
 /// Reads the key file of a token issuer. The error names the file.
-pub(crate) fn token_keys(issuer: &TokenIssuer) -> Result<KeySet, String> {
-    let file = issuer.keys.display();
-    let json = std::fs::read(&issuer.keys).map_err(|e| format!("{file}: {e}"))?;
+pub(crate) fn token_keys(path: &Path) -> Result<KeySet, String> {
+    let file = path.display();
+    let json = std::fs::read(path).map_err(|e| format!("{file}: {e}"))?;
     KeySet::parse(&json).map_err(|e| format!("{file} {e}"))
 }
 

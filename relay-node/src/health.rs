@@ -1,7 +1,8 @@
 //! Tells the control plane what `sealane doctor` cannot see from outside: whether this relay
-//! validates DNSSEC, which directories, hooks, callouts, ports and links fail for it, and when its identity expires.
+//! validates DNSSEC, which directories, hooks, callouts, issuers, ports and links fail for it, and when its identity expires.
 use crate::{
     accept::Acceptor,
+    auth::tokens::Tokens,
     resolve::{Dnssec, Resolver},
 };
 use prometheus_client::{
@@ -65,6 +66,7 @@ pub(crate) struct HealthReporter {
     pub(crate) deliver: DeliverClient,
     pub(crate) identity: Identity,
     pub(crate) ports: Ports,
+    pub(crate) tokens: Arc<Tokens>,
     pub(crate) metrics: HealthMetrics,
     pub(crate) policy: watch::Receiver<Option<Arc<PolicySnapshot>>>,
 }
@@ -101,7 +103,10 @@ impl HealthReporter {
         });
         let callouts = self.acceptor.callouts.failures().into_iter().take(MAX_FAILURES);
         let callouts = callouts.map(|failure| v1::CalloutFailure { cause: bounded(&failure.cause), ..failure });
+        let issuers = self.tokens.failures().take(MAX_FAILURES);
+        let issuers = issuers.map(|failure| v1::IssuerFailure { cause: bounded(&failure.cause), ..failure });
         v1::RelayReport {
+            issuer_failures: issuers.collect(),
             callout_failures: callouts.collect(),
             closed_ports: self.ports.closed(),
             relay: String::new(),

@@ -66,15 +66,22 @@ async fn serve(config: &RelayNodeConfig, identity: Identity, stop: CancellationT
     let mut renewal = certificates.renew(config, identity, &cluster, &tasks)?;
 
     // Acceptance, delivery, and what they share.
-    let Services { delivery, channels } = Services::start(config, &cluster, &certificates, &metrics, ports, &tasks)?;
+    let Services { delivery, channels, tokens } =
+        Services::start(config, &cluster, &certificates, &metrics, ports, &tasks)?;
     let is_fetched = renewal.is_fetched.clone();
     tasks.spawn(readiness::run(cluster.clone(), is_fetched, set_ready, stop.clone()));
 
     // The transports: SMTP, and the HTTPS port with the API and the pick-up pages.
     let tls = certificates.public;
     let acceptor = delivery.acceptor.clone();
-    let ingress =
-        Arc::new(IngressContext::new(config, tls.clone(), cluster.identity.clone(), acceptor, metrics.ingress)?);
+    let ingress = Arc::new(IngressContext::new(
+        config,
+        tls.clone(),
+        cluster.identity.clone(),
+        acceptor,
+        tokens,
+        metrics.ingress,
+    )?);
     tasks.spawn(ingress.tls_refusals().upload(cluster.transport, tasks.end()));
     let api_requests = TaskTracker::new();
     if let Some(port) = listeners.https {

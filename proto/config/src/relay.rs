@@ -12,7 +12,7 @@ pub use acme::AcmeConfig;
 pub use certificates::Certificates;
 pub use checks::{ChecksConfig, HookConfig, HookListener, HookProtocol, HookSend, HookTls, OnFailure};
 pub use delivery::{AddressFamily, DeliveryOptions, STALL_THRESHOLD};
-pub use login::{Algorithm, LoginConfig, TokenIssuer};
+pub use login::{Algorithm, KeySource, LoginConfig, TokenIssuer};
 pub use pickup::PickupConfig;
 pub use policy_address::PolicyAddress;
 pub use resolver::{Dnssec, PRIVATE_ZONES, ResolverConfig, zone};
@@ -347,7 +347,7 @@ impl Config for RelayNodeConfig {
     fn files(&self) -> Vec<&PathBuf> {
         let hooks = self.checks.hooks.iter().map(|hook| &hook.tls.ca);
         let optional = [&self.trusted_cas, &self.login.client_ca, &self.resolver.trust_anchors];
-        let keys = self.login.issuers.iter().map(|issuer| &issuer.keys);
+        let keys = self.login.issuers.iter().filter_map(|issuer| issuer.keys.file());
         let client = self.client_certificate.iter();
         let keys = keys.chain(client.flat_map(|pair| [&pair.certificate, &pair.key]));
         hooks.chain(optional).flatten().chain(keys).collect()

@@ -11,7 +11,7 @@ mod token_message;
 
 pub use scram::{Binding, ClientFirst, Exchange};
 pub use sealane_config::relay::Algorithm;
-pub use token::{Issuer, KeySet, Subject, subject};
+pub use token::{Issuer, KeySet, Subject, lacks_key, subject};
 pub use token_message::{Bearer, challenge, oauthbearer, xoauth2};
 
 /// The reason why an authentication exchange failed.

@@ -61,7 +61,7 @@ impl Jwk {
 }
 
 /// The public keys of an issuer: a JWK Set (RFC 7517 section 5).
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct KeySet(Vec<Jwk>);
 
 fn string_member<'a>(members: &'a Map<String, Value>, name: &str) -> Option<&'a str> {
@@ -301,6 +301,17 @@ pub fn subject<'a>(
     }
     let reason = invalid.or(other_audience).or(misspelt);
     Err(reason.unwrap_or("its issuer is not configured"))
+}
+
+/// Returns whether a token claims to be from `issuer`, but none of `keys` has signed it, so that newer keys might.
+pub fn lacks_key(token: &str, issuer: &Issuer, keys: &KeySet) -> bool {
+    Jwt::parse(token).is_ok_and(|token| {
+        let kid = string_member(&token.header, "kid");
+        string_member(&token.claims, "iss") == Some(&issuer.issuer)
+            && token.has_audience(&issuer.audience)
+            && issuer.algorithms.contains(&token.alg)
+            && !keys.verifies(kid, token.alg, token.signing_input.as_bytes(), &token.signature)
+    })
 }
 
 #[cfg(test)]

@@ -40,7 +40,7 @@ pub(crate) struct Authenticator {
     pub(crate) throttle: Arc<Throttle>,
     pub(crate) directories: Arc<Directories>,
     client_ca: Option<ClientCaVerifier>,
-    pub(crate) tokens: Tokens,
+    pub(crate) tokens: Arc<Tokens>,
 }
 
 impl Authenticator {
@@ -48,6 +48,7 @@ impl Authenticator {
         config: &LoginConfig,
         throttle: Arc<Throttle>,
         directories: Arc<Directories>,
+        tokens: Arc<Tokens>,
     ) -> anyhow::Result<Self> {
         let issuers = config.client_ca.as_deref().map(identity::certificates);
         let issuers = issuers.transpose()?;
@@ -70,7 +71,7 @@ impl Authenticator {
             throttle,
             directories,
             client_ca: issuers.map(|i| ClientCaVerifier::new(&i)).transpose()?,
-            tokens: Tokens::new(&config.issuers)?,
+            tokens,
         })
     }
 

@@ -1,6 +1,6 @@
 //! The SASL state of one connection, for the mechanisms that the SMTP session passes to its driver:
 //! SCRAM, EXTERNAL and bearer tokens.
-use super::{authenticator::Authenticator, client_certificates::Role};
+use super::{authenticator::Authenticator, client_certificates::Role, tokens::TokenRefusal};
 use data_encoding::BASE64;
 use rand::Rng;
 use rustls::ServerConnection;
@@ -98,8 +98,8 @@ impl Login {
             let begun = match mechanism {
                 Mechanism::ScramSha256 | Mechanism::ScramSha256Plus => self.scram(&policy, mechanism, message),
                 Mechanism::External => self.external(&policy, message),
-                Mechanism::OauthBearer => self.token(authenticator, &policy, oauthbearer(message)),
-                Mechanism::Xoauth2 => self.token(authenticator, &policy, xoauth2(message)),
+                Mechanism::OauthBearer => self.token(authenticator, &policy, oauthbearer(message)).await,
+                Mechanism::Xoauth2 => self.token(authenticator, &policy, xoauth2(message)).await,
             };
             return begun.unwrap_or_else(refused);
         }
@@ -157,14 +157,23 @@ impl Login {
         Ok(AuthOutcome::Accepted(name.to_owned()))
     }
 
-    fn token(
+    async fn token(
         &mut self,
         authenticator: &Authenticator,
         policy: &PolicySnapshot,
         message: Result<Bearer, Fault>,
     ) -> Result<AuthOutcome, Fault> {
         let Bearer { name, token } = message?;
-        let named = authenticator.tokens.subject(&token).and_then(|subject| {
+        self.user.clone_from(&name);
+        let subject = match Box::pin(authenticator.tokens.subject(&token)).await {
+            Ok(subject) => Ok(subject),
+            Err(TokenRefusal::Invalid(why)) => Err(why),
+            Err(TokenRefusal::NoKeys) => {
+                self.reason = "the keys of its issuer cannot be fetched";
+                return Ok(AuthOutcome::Unavailable);
+            }
+        };
+        let named = subject.and_then(|subject| {
             let submitter = |wanted| policy.submitters().with_token(&subject.name, wanted);
             // Mail clients send the user's address as the name, which may differ from the
             // submitter's name. Accept it if the token has it too.
@@ -172,7 +181,6 @@ impl Login {
             let found = found.or_else(|| submitter("").filter(|_| subject.has_name(&name)));
             found.ok_or("it names nobody whom the policy knows by this name")
         });
-        self.user = name.clone();
         match named {
             Ok(submitter) => Ok(AuthOutcome::Accepted(submitter.to_owned())),
             Err(why) => {

@@ -2,7 +2,7 @@
 use super::{tls::PublicTls, tls_refusals::TlsRefusals};
 use crate::{
     accept::Acceptor,
-    auth::{authenticator::Authenticator, client_certificates::ClientCaVerifier},
+    auth::{authenticator::Authenticator, client_certificates::ClientCaVerifier, tokens::Tokens},
     config::{RelayNodeConfig, SessionLimits},
     metrics::IngressMetrics,
 };
@@ -35,16 +35,17 @@ pub struct IngressContext {
 impl IngressContext {
     /// Creates the context. Each handshake uses the certificates that `tls` has at that moment, and
     /// mail is passed to `acceptor`.
-    pub fn new(
+    pub(crate) fn new(
         config: &RelayNodeConfig,
         tls: Arc<Live<PublicTls>>,
         identity: Identity,
         acceptor: Arc<Acceptor>,
+        tokens: Arc<Tokens>,
         metrics: IngressMetrics,
     ) -> anyhow::Result<Self> {
         let throttle = acceptor.throttle();
         let directories = acceptor.directories.clone();
-        let authenticator = Authenticator::new(&config.login, throttle, directories)?;
+        let authenticator = Authenticator::new(&config.login, throttle, directories, tokens)?;
         Ok(Self {
             acceptor,
             authenticator,

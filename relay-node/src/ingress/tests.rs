@@ -255,7 +255,9 @@ impl Relay {
         }
         change(&mut services, &mut config);
         let acceptor = Arc::new(Acceptor::new(&config, services));
-        let context = Arc::new(IngressContext::new(&config, tls, fakes::identity(), acceptor, metrics).unwrap());
+        let tokens = crate::auth::tokens::Tokens::new(&config.login.issuers, &Default::default()).unwrap().into();
+        let context =
+            Arc::new(IngressContext::new(&config, tls, fakes::identity(), acceptor, tokens, metrics).unwrap());
         let tls_refusals = context.tls_refusals();
         let api = Api::new(&config, context.clone(), suppressions, TaskTracker::new());
         let web = HttpsServer::new(&config, context.tls.clone(), None, axum::Router::new());

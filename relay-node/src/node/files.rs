@@ -15,8 +15,8 @@ pub fn check_files(config: &RelayNodeConfig) -> Result<(), ConfigError> {
         let roots = blame("login.clientCa", identity::certificates(path))?;
         in_file("login.clientCa", path, check_client_ca(&roots))?;
     }
-    for issuer in &config.login.issuers {
-        blame("login.issuers.keys", token_keys(issuer))?;
+    for path in config.login.issuers.iter().filter_map(|issuer| issuer.keys.file()) {
+        blame("login.issuers.keys", token_keys(path))?;
     }
     hooks(config)?;
     telemetry::filter(&config.telemetry)?;

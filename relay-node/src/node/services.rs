@@ -5,6 +5,7 @@ use crate::{
         self, Acceptor, Handover, Inspector,
         crl_answers::{self, RequestInbox},
     },
+    auth::tokens::Tokens,
     config::{self, RelayNodeConfig},
     delivery::{self, DeliveryMetrics},
     health::{HealthMetrics, HealthReporter},
@@ -58,6 +59,8 @@ impl Metrics {
 pub(super) struct Services {
     pub(super) delivery: delivery::Services,
     pub(super) channels: delivery::Channels,
+    /// The verifier of submitters' bearer tokens.
+    pub(super) tokens: Arc<Tokens>,
 }
 
 impl Services {
@@ -126,6 +129,8 @@ impl Services {
         let acceptor = Arc::new(Acceptor::new(config, accept));
         let refusals = acceptor.refusals.clone();
         tasks.spawn_until_end(refusals.upload(cluster.submit.clone(), RefusalClient::new(members())));
+        let tokens = Arc::new(Tokens::new(&config.login.issuers, &internet.roots)?);
+        tasks.spawn_until_end(tokens.clone().keep());
         let health = HealthReporter {
             hostname: config.hostname.clone(),
             dnssec: config.resolver.dnssec,
@@ -135,6 +140,7 @@ impl Services {
             deliver: deliver.clone(),
             identity: cluster.identity.clone(),
             ports,
+            tokens: tokens.clone(),
             metrics: metrics.health.clone(),
             policy: cluster.policy.clone(),
         };
@@ -166,7 +172,7 @@ impl Services {
             kept,
             callouts: callout_requests,
         };
-        Ok(Self { delivery, channels })
+        Ok(Self { delivery, channels, tokens })
     }
 }
 

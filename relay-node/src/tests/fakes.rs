@@ -61,7 +61,7 @@ pub(crate) fn throttle() -> Throttle {
 }
 
 pub(crate) fn authenticator() -> Authenticator {
-    Authenticator::new(&LoginConfig::default(), throttle().into(), Arc::default()).unwrap()
+    Authenticator::new(&LoginConfig::default(), throttle().into(), Arc::default(), Arc::default()).unwrap()
 }
 
 pub(crate) fn identity() -> Identity {

@@ -136,6 +136,7 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
     for report in &relays {
         appendix.extend(report.closed_ports.iter().map(|port| relay_health::closed_port(&report.relay, port)));
     }
+    appendix.extend(under(runbook::ISSUER, relay_health::issuers(&relays)));
     let is_complete = policy.is_some() && view.groups.iter().all(|group| group.quorum);
     ClusterReport { findings: all, policy, notices, is_complete, held_mail_gaps, relays, appendix }
 }

@@ -94,6 +94,17 @@ pub(super) fn closed_port(node: &str, port: &v1::ClosedPort) -> Finding {
     finding.about(format!("{node} {setting}")).under(runbook::PORT)
 }
 
+pub(super) fn issuers(reports: &[v1::RelayReport]) -> Vec<Finding> {
+    let failures = reports.iter().flat_map(|report| report.issuer_failures.iter().map(move |f| (f, &report.relay)));
+    let by_issuer: BTreeMap<_, _> = failures.map(|(f, relay)| (&f.issuer, [&f.issuer, relay, &f.cause])).collect();
+    let finding = |texts: [&String; 3]| {
+        let [issuer, relay, cause] = texts.map(|text| printable(text));
+        let text = format!("{issuer}: {relay} cannot load its keys, so logins with new ones fail: {cause:?}");
+        warn("token issuer", text, "repair the issuer's server, or correct `login.issuers.keys`").about(issuer)
+    };
+    by_issuer.into_values().take(MAX_LISTED_FAILURES).map(finding).collect()
+}
+
 fn callouts(reports: &[v1::RelayReport]) -> Vec<Finding> {
     let failures = reports.iter().flat_map(|report| &report.callout_failures);
     let by_document: BTreeMap<_, _> = failures.map(|failure| (&failure.document, &failure.cause)).collect();

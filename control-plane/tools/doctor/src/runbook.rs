@@ -23,6 +23,7 @@ anchors! {
     HELD = "mail-is-held",
     IDENTITY = "an-identity-expires",
     KEPT_VOLUME = "a-damaged-volume-was-set-aside",
+    ISSUER = "the-keys-of-a-token-issuer-cannot-be-loaded",
     LOST_BOUNCE = "a-bounce-cannot-be-delivered",
     MOVED = "a-node-has-another-address",
     NODE = "a-node-is-down",

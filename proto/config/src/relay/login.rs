@@ -1,5 +1,5 @@
 //! The configuration of authentication by client certificate and by token.
-use crate::ConfigError;
+use crate::{ConfigError, ServiceUrl};
 use serde::Deserialize;
 use std::path::PathBuf;
 
@@ -25,8 +25,10 @@ pub struct TokenIssuer {
     /// A value that the `aud` claim must contain. An issuer with several audiences needs one entry
     /// for each.
     pub audience: String,
-    /// File with the JSON from the issuer's `jwks_uri`. It is read again every minute.
-    pub keys: PathBuf,
+    /// The issuer's `jwks_uri`, which must be an https URL, or a file with the JSON from there. A URL is fetched
+    /// again every five minutes, and a file is read again every minute.
+    #[cfg_attr(test, schemars(with = "String"))]
+    pub keys: KeySource,
     /// The accepted signature algorithms. Default: `[RS256, ES256]`.
     #[serde(default = "usual")]
     pub algorithms: Vec<Algorithm>,
@@ -34,6 +36,38 @@ pub struct TokenIssuer {
     /// With `email`, a token whose `email_verified` is false is refused. Default: `sub`.
     #[serde(default = "subject")]
     pub claim: String,
+}
+
+/// Where the keys of an issuer come from.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(try_from = "String")]
+pub enum KeySource {
+    /// A file that somebody else keeps current.
+    File(PathBuf),
+    /// An https URL.
+    Url(ServiceUrl),
+}
+
+impl KeySource {
+    /// Returns the file, unless this is a URL.
+    pub fn file(&self) -> Option<&PathBuf> {
+        match self {
+            Self::File(path) => Some(path),
+            Self::Url(_) => None,
+        }
+    }
+}
+
+impl TryFrom<String> for KeySource {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        if !text.contains("://") {
+            return Ok(Self::File(text.into()));
+        }
+        let url = ServiceUrl::parse(&text).ok().filter(|url| url.is_tls);
+        url.map(Self::Url).ok_or("write https://host/path, without a password, or the name of a file")
+    }
 }
 
 /// The signature algorithms that an issuer may use (RFC 7518 section 3.1, RFC 8037). Algorithms
