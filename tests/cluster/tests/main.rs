@@ -51,6 +51,7 @@ mod secrets;
 mod sendmail;
 mod slips;
 mod statements;
+mod surroundings;
 mod telemetry;
 mod tour;
 mod unknown_outcome;
