@@ -12,6 +12,7 @@ use sealane_wire::{
 };
 use std::{
     fmt,
+    net::SocketAddr,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
@@ -194,13 +195,17 @@ impl Members {
             );
         }
         self.followed.borrow().check(address).map_err(anyhow::Error::msg)?;
-        self.learn_addresses(hello);
+        self.learn_addresses(address, hello);
         Ok(())
     }
     /// Adopts the address list from a node's hello: new nodes are added, and removed nodes are
     /// dropped unless they are configured. An older list from a lagging node is ignored.
-    fn learn_addresses(&self, hello: &v1::ServerHello) {
-        let reported = &hello.control_addresses;
+    fn learn_addresses(&self, address: &str, hello: &v1::ServerHello) {
+        // The only node of a cluster is this machine's, and needs no other address. The one that it
+        // advertises may have changed.
+        let is_loopback = address.parse().is_ok_and(|address: SocketAddr| address.ip().is_loopback());
+        let own = vec![address.to_owned()];
+        let reported = if is_loopback && hello.control_addresses.len() == 1 { &own } else { &hello.control_addresses };
         {
             let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
             let old = latest.0 == hello.cluster_id && hello.registry_revision < latest.1;
@@ -243,6 +248,15 @@ mod tests {
     }
 
     #[test]
+    fn the_only_node_is_reached_by_loopback_whatever_it_advertises() {
+        let members = Members::new(vec!["127.0.0.1:1".into()], Arc::new(|_| anyhow::bail!("no")));
+        members.learn_addresses("127.0.0.1:1", &hello(1, &["a:1"]));
+        assert_eq!(*members.addresses(), ["127.0.0.1:1"]);
+        members.learn_addresses("127.0.0.1:1", &hello(2, &["a:1", "b:1"]));
+        assert_eq!(*members.addresses(), ["127.0.0.1:1", "a:1", "b:1"]);
+    }
+
+    #[test]
     fn every_call_says_the_name_if_there_is_one() {
         let members = Members::new(vec!["a:1".into()], Arc::new(|_| anyhow::bail!("no")));
         let instance_sent = |members: &Members| {
@@ -281,16 +295,16 @@ mod tests {
     #[test]
     fn growth_and_shrinkage_are_followed_and_a_lagging_node_is_not() {
         let members = Members::new(vec!["a:1".into()], Arc::new(|_| anyhow::bail!("no")));
-        members.learn_addresses(&hello(5, &["a:1", "b:1", "c:1"]));
+        members.learn_addresses("a:1", &hello(5, &["a:1", "b:1", "c:1"]));
         assert_eq!(*members.addresses(), ["a:1", "b:1", "c:1"]);
-        members.learn_addresses(&hello(9, &["b:1", "c:1", "d:1"]));
+        members.learn_addresses("a:1", &hello(9, &["b:1", "c:1", "d:1"]));
         let now = ["a:1", "b:1", "c:1", "d:1"];
         assert_eq!(*members.addresses(), now, "the configured one stays");
-        members.learn_addresses(&hello(7, &["a:1", "b:1"]));
+        members.learn_addresses("a:1", &hello(7, &["a:1", "b:1"]));
         assert_eq!(*members.addresses(), now);
-        members.learn_addresses(&hello(11, &["c:1", "d:1"]));
+        members.learn_addresses("a:1", &hello(11, &["c:1", "d:1"]));
         assert_eq!(*members.addresses(), ["a:1", "c:1", "d:1"]);
-        members.learn_addresses(&hello(12, &[]));
+        members.learn_addresses("a:1", &hello(12, &[]));
         assert_eq!(members.addresses().len(), 3, "nobody is not a list");
     }
 }
