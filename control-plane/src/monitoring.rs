@@ -8,7 +8,7 @@ use sealane_runtime::blocking;
 use sealane_state_machine::queries;
 use sealane_types::{DAY_MS, GroupId};
 use sealane_wire::{
-    gates,
+    IDENTITY_DAYS, gates,
     v1::{self, command::Op, observation::About},
 };
 use std::{collections::BTreeMap, sync::Arc};
@@ -21,6 +21,8 @@ const MIN_LIFETIME_MS: u64 = 14 * DAY_MS;
 const REFRESH_MS: u64 = 7 * DAY_MS;
 /// How long an identity counts as in use, in milliseconds. That covers a monthly job.
 const IN_USE_MS: u64 = 32 * DAY_MS + REFRESH_MS;
+/// The lifetime of a renewed identity, in milliseconds.
+const LIFETIME_MS: u64 = IDENTITY_DAYS as u64 * DAY_MS;
 /// The roles whose identities other checks cover, or that renew themselves.
 const OWN_ROLES: [&str; 3] = ["control/", "relay/", "operator/"];
 
@@ -40,6 +42,13 @@ pub(crate) fn observations(proposer: &Proposer, policy: &PolicySnapshot) -> Resu
                 v1::CertificateFacts { identity: observation.name.clone(), not_before_ms, ..Default::default() };
             now_ms.saturating_sub(identity.used_ms) < IN_USE_MS && !revocations.refuses(&facts)
         }
+        Some(About::Renewal(renewal)) => {
+            let is_revoked = renewal.present.as_ref().is_some_and(|present| revocations.refuses(present));
+            // An answer is evidence of a second key for as long as its certificate may be in use.
+            let evidence_ms = if renewal.certificate.is_empty() { 0 } else { LIFETIME_MS };
+            now_ms < renewal.expires_ms.saturating_add(evidence_ms) && !is_revoked
+        }
+        Some(About::Authority(authority)) => now_ms.saturating_sub(authority.at_ms) < LIFETIME_MS,
         Some(About::Backup(_) | About::Notices(_)) | None => true,
     });
     Ok(v1::Observations { observations })

@@ -51,7 +51,7 @@ pub use convert::{FieldError, domain_of, message_id};
 pub use daily_accounts::AccountHolder;
 pub use handling::with_reason;
 pub use letter::LetterObstacle;
-pub use monitoring::{DOCTOR_PREFIX, RENEWAL_MARGIN_MS, is_hold_ending};
+pub use monitoring::{DOCTOR_PREFIX, IDENTITY_DAYS, RENEWAL_MARGIN_MS, is_hold_ending};
 pub use origin::Origin;
 pub use pickup::{PICKUP_CODE_RULE, PICKUP_CODE_VALIDITY_MS, PICKUP_PROTECTION};
 pub use reasons::{COPY_HOLD, QUARANTINE_HOLD, RELAY_DEATH_HOLD};

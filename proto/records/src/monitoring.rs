@@ -5,6 +5,8 @@ use sealane_types::DAY_MS;
 /// The remaining validity below which the renewal of a certificate is overdue, in milliseconds. One of 90 days is
 /// normally renewed 30 days before it expires.
 pub const RENEWAL_MARGIN_MS: u64 = 21 * DAY_MS;
+/// The lifetime of the identities that `sealane setup` issues and `sealane pki renew` renews, in days.
+pub const IDENTITY_DAYS: u16 = 365;
 /// The start of the name of an identity that may send notices, although it has the role viewer.
 pub const DOCTOR_PREFIX: &str = "sealane-doctor-";
 
@@ -17,6 +19,17 @@ impl v1::Validity {
 
     pub fn lifetime_ms(&self) -> u64 {
         self.not_after_ms.saturating_sub(self.not_before_ms)
+    }
+
+    pub fn covers(&self, now_ms: u64) -> bool {
+        (self.not_before_ms..self.not_after_ms).contains(&now_ms)
+    }
+
+    /// Whether a certificate of ours is to be renewed: it is not valid yet, or has a third of its lifetime left. That
+    /// lifetime counts as `days` at most, because a renewal is backdated.
+    pub fn is_due(&self, days: u16, now_ms: u64) -> bool {
+        let lifetime_ms = self.lifetime_ms().min(u64::from(days) * DAY_MS);
+        now_ms < self.not_before_ms || self.not_after_ms.saturating_sub(now_ms) <= lifetime_ms / 3
     }
 
     /// Whether the certificate should have been renewed. Automatic renewals leave a third of the lifetime, so a short
@@ -51,6 +64,22 @@ impl v1::Observations {
     pub fn identities(&self) -> impl Iterator<Item = (&str, v1::Validity)> {
         self.observations.iter().filter_map(|observation| match &observation.about {
             Some(About::Identity(identity)) => Some((observation.name.as_str(), identity.validity?)),
+            _ => None,
+        })
+    }
+
+    /// Returns the requests for renewals, each with its name.
+    pub fn renewals(&self) -> impl Iterator<Item = (&str, &v1::Renewal)> {
+        self.observations.iter().filter_map(|observation| match &observation.about {
+            Some(About::Renewal(renewal)) => Some((observation.name.as_str(), renewal)),
+            _ => None,
+        })
+    }
+
+    /// Returns when the machine with the CA has last looked at those requests.
+    pub fn authority(&self) -> Option<&v1::AuthorityObservation> {
+        self.observations.iter().find_map(|observation| match &observation.about {
+            Some(About::Authority(authority)) => Some(authority),
             _ => None,
         })
     }
@@ -136,6 +165,16 @@ mod tests {
             let validity = v1::Validity { not_before_ms: 0, not_after_ms: lifetime * DAY_MS };
             assert!(!validity.is_overdue(first_overdue_day * DAY_MS - 1), "{lifetime}");
             assert!(validity.is_overdue(first_overdue_day * DAY_MS), "{lifetime}");
+        }
+    }
+
+    #[test]
+    fn a_renewal_is_due_before_the_start_and_in_the_last_third_however_far_it_was_backdated() {
+        for (start, end, first_due_day) in [(100, 466, 345), (1, 610, 489), (100, 130, 120)] {
+            let validity = v1::Validity { not_before_ms: start * DAY_MS, not_after_ms: end * DAY_MS };
+            let is_due = |day| validity.is_due(IDENTITY_DAYS, day * DAY_MS);
+            assert_eq!([start - 1, start, first_due_day - 1].map(is_due), [true, false, false], "{end}");
+            assert!(is_due(first_due_day) && is_due(end + 1), "{end}");
         }
     }
 

@@ -1,6 +1,7 @@
 //! Workload identity: who a process is, by certificate.
 pub(crate) mod limits;
 mod person;
+pub mod renewal;
 
 pub use person::{PERSON_KEY, Person, PersonError};
 pub use sealane_records::access::Role;
@@ -121,6 +122,7 @@ struct Material {
     scope: AccessScope,
     certificate: CertificateFacts,
     ca_digest: [u8; 32],
+    cas: Vec<CertificateDer<'static>>,
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
     /// Expiry times of our certificate and of the earliest-expiring CA, in seconds since 1970.
@@ -147,9 +149,9 @@ impl Material {
         let mut ca_ends = i64::MAX;
         let cas = ca.certificates()?;
         let ca_digest = Sha256::digest(cas.first().context("there is no CA")?).into();
-        for ca in cas {
-            ca_ends = ca_ends.min(pem::validity(&ca)?.1);
-            roots.add(ca)?;
+        for ca in &cas {
+            ca_ends = ca_ends.min(pem::validity(ca)?.1);
+            roots.add(ca.clone())?;
         }
         let roots = Arc::new(roots);
         let versions = [&rustls::version::TLS13];
@@ -180,7 +182,16 @@ impl Material {
         // Disable session resumption, so that every connection verifies the certificates again.
         server.send_tls13_tickets = 0;
         client.resumption = Resumption::disabled();
-        Ok(Self { workload, scope, certificate, server: Arc::new(server), client: Arc::new(client), ends, ca_digest })
+        Ok(Self {
+            workload,
+            scope,
+            certificate,
+            server: Arc::new(server),
+            client: Arc::new(client),
+            ends,
+            ca_digest,
+            cas,
+        })
     }
 }
 
@@ -227,6 +238,11 @@ impl Identity {
     /// Returns the SHA-256 digest of the first CA certificate, which tells clusters apart.
     pub fn ca_digest(&self) -> [u8; 32] {
         self.live.current().ca_digest
+    }
+
+    /// Returns the CA certificates that this identity trusts.
+    pub fn cas(&self) -> Vec<CertificateDer<'static>> {
+        self.live.current().cas.clone()
     }
 
     /// Returns this process's identity, which does not change while it runs.

@@ -20,7 +20,7 @@ pub use sealane_records::{BodyCheck, BodyHasher, LetterObstacle, Origin};
 pub use sealane_records::{
     COPY_HOLD, DESCRIPTORS, FieldError, QUARANTINE_HOLD, RELAY_DEATH_HOLD, domain_of, message_id,
 };
-pub use sealane_records::{DOCTOR_PREFIX, RENEWAL_MARGIN_MS, is_hold_ending};
+pub use sealane_records::{DOCTOR_PREFIX, IDENTITY_DAYS, RENEWAL_MARGIN_MS, is_hold_ending};
 pub use sealane_records::{PICKUP_CODE_RULE, PICKUP_CODE_VALIDITY_MS, PICKUP_PROTECTION};
 
 /// What an administrator can do about a restore that has not finished.

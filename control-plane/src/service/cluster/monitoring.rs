@@ -53,7 +53,7 @@ impl Monitoring for MonitoringRpc {
         let caller = Peer::of(request.extensions())?;
         let mut op = request.into_inner();
         match (op.observation.as_mut().and_then(|observation| observation.about.as_mut()), caller.workload.role) {
-            (Some(About::Route(_)), Role::Relay) => {}
+            (Some(About::Route(_)), Role::Relay) | (Some(About::Renewal(_)), Role::Admin) => {}
             (Some(About::Backup(backup)), Role::Admin | Role::Backup) => {
                 backup.at_ms = self.proposer.groups.clock().wall_ms();
             }

@@ -1,11 +1,12 @@
-//! The `Pki` gRPC service, which revokes and reinstates identities.
+//! The `Pki` gRPC service, which revokes and reinstates identities, and passes on their [`renewals`].
 //!
-//! Each change takes these steps:
+//! Each change of a revocation takes these steps:
 //!
 //! 1. Ask all nodes which certificates they present and have seen ([`survey`]).
 //! 2. Compute the resulting list, and refuse it if it would do harm ([`guards`]).
 //! 3. Commit the change in group 0. Each node enforces it as soon as it has applied it.
 mod guards;
+mod renewals;
 mod survey;
 
 use crate::members::proposer::Proposer;
@@ -144,6 +145,17 @@ impl PkiService for PkiRpc {
             cluster_id: self.proposer.groups.cluster_id().to_owned(),
             list: Some(v1::RevocationList { revision: list.revision, revocations: nodes.collect() }),
         }))
+    }
+
+    async fn request_renewal(&self, request: Request<v1::RenewalRequest>) -> Result<Response<v1::Renewal>, Status> {
+        renewals::request(&self.proposer, request.into_inner()).await.map(Response::new)
+    }
+
+    async fn attend_renewals(
+        &self,
+        request: Request<v1::AttendRenewalsRequest>,
+    ) -> Result<Response<v1::AttendRenewalsReply>, Status> {
+        renewals::attend(&self.proposer, &request.into_inner().machine).await.map(Response::new)
     }
 
     async fn list_certificates(

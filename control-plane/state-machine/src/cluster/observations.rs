@@ -1,5 +1,5 @@
-//! The latest observation of each route, identity and backup, and the ledger of notices. The state machine only keeps
-//! them: their writers and readers decide what they mean.
+//! The latest observation of each route, identity and backup, the renewals, and the ledger of notices. The state machine
+//! only keeps them: their writers and readers decide what they mean.
 use crate::{
     records::{decode, get, prefix_end, put},
     step::{ApplyContext, refused},
@@ -17,6 +17,8 @@ fn limits(about: &About) -> (u8, usize, usize) {
         About::Backup(_) => (2, 2, 2 << 10),
         About::Identity(_) => (3, 1024, 1 << 10),
         About::Notices(_) => (4, 1, 256 << 10),
+        About::Renewal(_) => (5, 256, 12 << 10),
+        About::Authority(_) => (6, 1, 1 << 10),
     }
 }
 

@@ -1,8 +1,8 @@
 //! Checks the health of the cluster, as its nodes report it.
 use super::{
     Finding, advise, backups, bounce_surge, capacity, certified, clock_jumps, fail, held, identities, kept_volumes,
-    links, lost_bounces, moved, next_hops, ok, relay_health, replicas, revoked, routes, runbook, stale_policy,
-    suppression, timestamps, under, warn, webhooks, zones,
+    links, lost_bounces, moved, next_hops, ok, relay_health, renewals, replicas, revoked, routes, runbook,
+    stale_policy, suppression, timestamps, under, warn, webhooks, zones,
 };
 use sealane_admin_client::{
     nodes::describe,
@@ -137,6 +137,8 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
         appendix.extend(report.closed_ports.iter().map(|port| relay_health::closed_port(&report.relay, port)));
     }
     appendix.extend(under(runbook::ISSUER, relay_health::issuers(&relays)));
+    let first_expiry_ms = identities::first_expiry_ms(&view, &relays);
+    appendix.extend(under(runbook::RENEWAL, renewals::check(&observations, first_expiry_ms, now_ms())));
     let is_complete = policy.is_some() && view.groups.iter().all(|group| group.quorum);
     ClusterReport { findings: all, policy, notices, is_complete, held_mail_gaps, relays, appendix }
 }

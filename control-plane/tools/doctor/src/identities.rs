@@ -31,11 +31,17 @@ pub(super) fn check(
     known.filter_map(|(name, at)| finding(&name, at, now_ms)).collect()
 }
 
+/// Returns when the first identity of a node or a relay expires.
+pub(super) fn first_expiry_ms(view: &ClusterView, relays: &[v1::RelayReport]) -> Option<u64> {
+    let of_nodes = view.identity_expiries.iter().map(|(_, at)| *at);
+    of_nodes.chain(relays.iter().map(|relay| relay.identity_expires_ms)).filter(|at| *at > 0).min()
+}
+
 fn finding(name: &str, expires_ms: u64, now_ms: u64) -> Option<Finding> {
     let subject = format!("identity of {name}");
     let at = date(expires_ms);
-    let help = "issue a new one with sealane pki issue --force, and put it on that machine. \
-                The process loads it without a restart";
+    let help = "on a machine from sealane setup or join, run sealane automate. Otherwise issue a new one with \
+                sealane pki issue --force, and put it on that machine. The process loads it without a restart";
     let Some(left_ms) = expires_ms.checked_sub(now_ms) else {
         let text = format!("its certificate or CA expired at {at}, so it can open no new connection");
         return Some(fail(&subject, text, help));

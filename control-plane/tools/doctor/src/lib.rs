@@ -34,6 +34,7 @@ mod next_hops;
 pub mod notices;
 mod records;
 mod relay_health;
+mod renewals;
 mod replicas;
 mod revoked;
 mod routes;

@@ -32,6 +32,7 @@ anchors! {
     PORT = "a-port-cannot-be-opened",
     QUORUM = "there-is-no-quorum",
     RELAY = "the-cluster-takes-no-mail",
+    RENEWAL = "identities-are-not-renewed",
     REPLICA = "a-replica-is-not-in-sync",
     ROUTE = "a-route-fails",
     ROUTE_CERTIFICATE = "the-certificate-of-a-next-hop-expires",
