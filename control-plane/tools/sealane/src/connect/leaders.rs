@@ -90,6 +90,10 @@ impl Nodes {
         Ok(Self { connection: connection.clone(), members, addresses })
     }
 
+    pub(crate) fn member_addresses(&self) -> Vec<String> {
+        self.members.iter().map(|node| node.address.clone()).collect()
+    }
+
     /// Returns a new channel, so that each attempt looks for the way to its node afresh.
     fn channel(&self, address: &str) -> anyhow::Result<NodeChannel> {
         if let Some(node) = self.members.iter().find(|node| node.address == address) {

@@ -5,6 +5,7 @@ pub(crate) mod keys;
 pub(crate) mod listing;
 mod rotation;
 mod s3;
+pub(crate) mod saved_machine;
 pub(crate) mod summary;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
@@ -79,6 +80,9 @@ pub(crate) enum BackupCommand {
         /// `backup inspect` and `restore` then need the passphrase too, and `age --decrypt` can open the file.
         #[arg(long, requires = "passphrase_file")]
         encrypt: bool,
+        /// Also save /etc/sealane with the CA's key, and the files that it names, for `setup --restore`.
+        #[arg(long, requires = "encrypt")]
+        with_files: bool,
     },
     /// Add an encrypted backup to a folder or to S3, and delete the oldest ones. For cron jobs and
     /// timers.
@@ -113,9 +117,10 @@ pub(crate) enum BackupCommand {
 
 pub(crate) async fn run(command: BackupCommand, connection: &Connection, output: Output) -> anyhow::Result<()> {
     match command {
-        BackupCommand::Create { out, passphrase_file, encrypt } => {
+        BackupCommand::Create { out, passphrase_file, encrypt, with_files } => {
             let passphrase = passphrase_file.map(PassphraseFile::new);
-            let result = create(connection, output, &out, passphrase.as_ref(), encrypt).await;
+            let form = if encrypt { Form::Encrypted { with_files } } else { Form::Plain };
+            let result = create(connection, output, &out, passphrase.as_ref(), form).await;
             record(connection, result.map(drop)).await
         }
         BackupCommand::Rotate(args) => record(connection, rotation::run(args, connection, output).await).await,
@@ -143,6 +148,13 @@ async fn record(connection: &Connection, result: anyhow::Result<()>) -> anyhow::
 
 // ---- create
 
+/// How a backup is stored. Only an encrypted one may have the machine's files.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Form {
+    Plain,
+    Encrypted { with_files: bool },
+}
+
 /// The state of a backup in progress.
 struct BackupJob<'a> {
     destination: &'a mut Destination,
@@ -158,6 +170,7 @@ struct BackupJob<'a> {
     seal: Bytes,
     /// Whether all records are asked for.
     all_records: bool,
+    machine: Option<v1::SavedMachine>,
     /// Statistics of the group being copied.
     group: GroupStats,
 }
@@ -195,7 +208,12 @@ struct Stored {
 }
 
 impl<'a> BackupJob<'a> {
-    fn new(destination: &'a mut Destination, seal: Bytes, all_records: bool) -> Self {
+    fn new(
+        destination: &'a mut Destination,
+        seal: Bytes,
+        all_records: bool,
+        machine: Option<v1::SavedMachine>,
+    ) -> Self {
         Self {
             destination,
             writer: None,
@@ -205,6 +223,7 @@ impl<'a> BackupJob<'a> {
             progress: Progress::new(),
             seal,
             all_records,
+            machine,
             group: GroupStats::default(),
         }
     }
@@ -279,7 +298,7 @@ impl<'a> BackupJob<'a> {
     }
 
     fn begin(&mut self, group: u32, s: v1::ExportStart) -> Result<(), AttemptError> {
-        let header = s.cluster.unwrap_or_default();
+        let header = v1::BackupHeader { machine: self.machine.clone(), ..s.cluster.unwrap_or_default() };
         let position = s.group.unwrap_or_default();
         if position.group != group {
             return Err(AttemptError::retry(format!("group {} was sent", position.group)));
@@ -359,12 +378,14 @@ async fn create(
     output: Output,
     to: &Path,
     passphrase: Option<&PassphraseFile>,
-    encrypt: bool,
+    form: Form,
 ) -> anyhow::Result<v1::BackupHeader> {
     let seal = keys::seal(passphrase)?;
-    let encryption = passphrase.filter(|_| encrypt).map(PassphraseFile::encryption).transpose()?;
+    let encryption = passphrase.filter(|_| form != Form::Plain).map(PassphraseFile::encryption).transpose()?;
     let is_upload = S3Url::object(to)?.is_some();
     let nodes = Nodes::find(connection).await?;
+    let with_files = form == Form::Encrypted { with_files: true };
+    let machine = with_files.then(|| saved_machine::collect(nodes.member_addresses())).transpose()?;
     let seal: Bytes = seal.map(|seal| seal.to_bytes().into()).unwrap_or_default();
     // The parts of an upload are invisible and cost money, so a signal has to abort it.
     let stop = is_upload.then(shutdown::token).unwrap_or_default();
@@ -374,7 +395,8 @@ async fn create(
         let created = Box::pin(Destination::create(to, encryption.clone()));
         let created = stop.run_until_cancelled(created).await;
         let mut destination = created.ok_or_else(stopped)??;
-        let job = Box::pin(BackupJob::new(&mut destination, seal.clone(), encryption.is_some()).run(&nodes));
+        let job =
+            Box::pin(BackupJob::new(&mut destination, seal.clone(), encryption.is_some(), machine.clone()).run(&nodes));
         let error = match stop.run_until_cancelled(job).await {
             Some(Ok(stored)) => {
                 print_result(output, to, encryption.is_some(), &stored);
@@ -455,6 +477,7 @@ fn inspect(output: Output, file: &Path, passphrase: Option<&PassphraseFile>) -> 
         "policyRevision": found.policy.revision, "documents": found.documents,
         "sealedKeys": found.sealed.iter().map(|(name, _)| name).collect::<Vec<_>>(),
         "withoutKeys": found.left_out, "encrypted": found.file.is_encrypted(), "allRecords": c.header.all_records,
+        "files": c.header.machine.iter().flat_map(|machine| &machine.files).map(|f| &f.path).collect::<Vec<_>>(),
         "heldDestinations": found.holds.iter().map(|h| &h.destination).collect::<Vec<_>>(),
         "revokedIdentities": found.revocations.iter().map(|r| &r.identity).collect::<Vec<_>>(),
         "nodes": found.nodes.iter().map(|n| json!({ "id": n.id, "name": n.name, "address": n.address }))
@@ -488,6 +511,12 @@ fn format_text(file: &Path, found: &BackupSummary) -> String {
     let mut notes = String::new();
     if header.all_records {
         notes.push_str("\nwith all records: audit trail, history, events, daily accounts and evidence");
+    }
+    if let Some(machine) = &header.machine {
+        notes.push_str(&format!(
+            "\nwith {} files of its machine: sealane setup --restore needs nothing else",
+            machine.files.len()
+        ));
     }
     if !found.sealed.is_empty() || found.has_sealed_rows {
         notes.push_str("\nprivate keys are sealed: restore it with its passphrase");

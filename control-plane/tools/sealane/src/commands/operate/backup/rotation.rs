@@ -36,6 +36,9 @@ pub(crate) struct RotateArgs {
     /// Encrypt the backup with the passphrase in the first line of this file.
     #[arg(long, value_name = "FILE")]
     passphrase_file: PathBuf,
+    /// Also save /etc/sealane with the CA's key, and the files that it names, for `setup --restore`.
+    #[arg(long)]
+    with_files: bool,
 }
 
 fn series_name(text: &str) -> Result<String, String> {
@@ -49,7 +52,8 @@ pub(super) async fn run(args: RotateArgs, connection: &Connection, output: Outpu
     let series = prefix.is_none().then(|| Series::lock(args.dir.clone(), args.name.clone())).transpose()?;
     series.as_ref().map(Series::remove_unfinished).transpose()?;
     let out = args.dir.join(&new);
-    let header = Box::pin(super::create(connection, output, &out, Some(&passphrase), true)).await?;
+    let form = super::Form::Encrypted { with_files: args.with_files };
+    let header = Box::pin(super::create(connection, output, &out, Some(&passphrase), form)).await?;
     let prune = async {
         let names = match &prefix {
             // A prefix has no lock. Two runs at once would delete each other's backups if both could

@@ -104,6 +104,23 @@ pub(crate) fn account(root: &Path, name: &str) -> Option<(u32, u32)> {
     find_account(&fs::read_to_string(root.join("etc/passwd")).ok()?, name)
 }
 
+/// Returns the name and the id of each entry of `/etc/passwd` or `/etc/group`.
+fn entries(database: &str) -> Vec<(String, u32)> {
+    let entry = |line: &str| {
+        let mut fields = line.split(':');
+        Some((fields.next()?.to_owned(), fields.nth(1)?.parse().ok()?))
+    };
+    fs::read_to_string(database).unwrap_or_default().lines().filter_map(entry).collect()
+}
+
+pub(crate) fn name_of(database: &str, id: u32) -> Option<String> {
+    entries(database).into_iter().find(|entry| entry.1 == id).map(|(name, _)| name)
+}
+
+pub(super) fn id_of(database: &str, name: &str) -> Option<u32> {
+    entries(database).into_iter().find(|entry| entry.0 == name).map(|(_, id)| id)
+}
+
 fn find_account(passwd: &str, name: &str) -> Option<(u32, u32)> {
     let mut accounts = passwd.lines().map(|line| line.split(':').collect::<Vec<_>>());
     let found = accounts.find(|fields| fields.first() == Some(&name))?;
