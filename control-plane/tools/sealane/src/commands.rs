@@ -26,6 +26,11 @@ pub(crate) enum Command {
     Setup(Box<setup::SetupArgs>),
     /// Add this server to a cluster, using the invitation from `sealane node invite`.
     Join(setup::join::JoinArgs),
+    /// Let a server from an earlier release renew and heal itself, as one from `setup` or `join` does.
+    ///
+    /// It installs the timers, adds `healing` and `systemRoots` to the configuration files, and restarts the services
+    /// if those have changed. Run it on each machine, first on the one with the CA. Running it again does no harm.
+    Automate(setup::automation::AutomateArgs),
     /// Translate the configuration of Postfix into a policy.
     #[command(subcommand)]
     Import(import::ImportCommand),
@@ -54,7 +59,7 @@ pub(crate) enum Command {
         /// The folder to write to, such as /usr/local/share/man/man1.
         dir: PathBuf,
     },
-    /// Create a CA and identities for clusters outside Kubernetes, or revoke an identity.
+    /// Create a CA and identities for clusters outside Kubernetes, renew them, or revoke an identity.
     #[command(subcommand)]
     Pki(pki::PkiCommand),
     /// Show the cluster's status, raise its replication factor, or confirm its time.
@@ -168,7 +173,8 @@ pub(crate) async fn run(mut cli: Cli) -> anyhow::Result<()> {
     let output = chosen.unwrap_or(default);
     let needs_no_cluster = matches!(
         cli.command,
-        Command::Pki(pki::PkiCommand::Authority(_))
+        Command::Pki(pki::PkiCommand::Authority(_) | pki::PkiCommand::Renew)
+            | Command::Automate(_)
             | Command::Setup(_)
             | Command::Join(_)
             | Command::Import(_)
@@ -188,6 +194,8 @@ pub(crate) async fn run(mut cli: Cli) -> anyhow::Result<()> {
     let result = match cli.command {
         Command::Setup(args) => Box::pin(setup::run(*args, &cli.connection, output)).await,
         Command::Join(args) => Box::pin(setup::join::run(args, output)).await,
+        Command::Automate(args) => Box::pin(setup::automation::run(args, output)).await,
+        Command::Pki(pki::PkiCommand::Renew) => Box::pin(pki::renewal::run(output)).await,
         Command::Import(c) => import::run(c, chosen),
         Command::Doctor(args) => Box::pin(doctor::run(&args, &cli.connection, output)).await,
         Command::Console(args) => Box::pin(console::run(args, &cli.connection, output)).await,

@@ -9,6 +9,7 @@ macro_rules! say {
     };
 }
 
+mod atomic_file;
 mod commands;
 mod connect;
 mod help;

@@ -1,7 +1,8 @@
 //! Extracts the names and the validity period of a certificate, for `setup` and `doctor`.
+use anyhow::Context;
 use rustls::pki_types::CertificateDer;
 use sealane_types::sanitize;
-use std::net::IpAddr;
+use std::{net::IpAddr, path::Path};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 /// Maximum displayed length of a name, in bytes.
@@ -36,6 +37,16 @@ pub(crate) fn info(certificate: &CertificateDer<'_>) -> anyhow::Result<Certifica
         not_after: parsed.validity().not_after.timestamp(),
         is_self_signed: parsed.issuer().as_raw() == parsed.subject().as_raw(),
     })
+}
+
+/// Reads the first certificate of a file.
+pub(crate) fn first(file: &Path) -> anyhow::Result<CertificateDer<'static>> {
+    sealane_runtime::identity::certificates(file)?.into_iter().next().context("the chain is empty")
+}
+
+pub(crate) fn pem(certificate: &CertificateDer<'_>) -> String {
+    let lines = certificate.chunks(48).map(|line| data_encoding::BASE64.encode(line) + "\n");
+    format!("-----BEGIN CERTIFICATE-----\n{}-----END CERTIFICATE-----\n", String::from_iter(lines))
 }
 
 /// Returns a certificate's SubjectPublicKeyInfo, in DER.

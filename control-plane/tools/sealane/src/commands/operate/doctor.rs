@@ -6,7 +6,7 @@ mod certificates;
 pub(super) mod configuration;
 mod hooks;
 mod pickup;
-pub(super) mod processes;
+pub(crate) mod processes;
 mod report;
 mod sockets;
 mod spool;
@@ -158,6 +158,10 @@ pub(super) async fn examine(args: &CheckArgs, connection: &Connection, all: &mut
     all.extend(local(runbook::SPOOL, spool::check(settings.effective_grace_ms()).await));
     if args.relay_node.as_os_str() == setup::RELAY_CONFIG && relay.is_some() && !setup::notices::is_installed() {
         all.extend([advise("notices", "this machine tells nobody when mail stops", "sealane notices install")]);
+    }
+    if args.relay_node.as_os_str() == setup::RELAY_CONFIG && relay.is_some() && !setup::automation::is_on() {
+        let text = "this machine does not renew its identities, so mail stops when they expire";
+        all.extend([advise("renewal", text, "sealane automate")]);
     }
     Examination { notices: report.notices, is_complete: report.is_complete }
 }

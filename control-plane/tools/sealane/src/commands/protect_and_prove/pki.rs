@@ -1,11 +1,12 @@
-//! `sealane pki`: a small CA for clusters outside of Kubernetes, and the revocation of identities.
+//! `sealane pki`: a small CA for clusters outside of Kubernetes, and the renewal and revocation of identities.
+pub(crate) mod renewal;
 pub(crate) mod revocations;
 
 use anyhow::{Context, bail};
 use clap::Subcommand;
 use rcgen::{
-    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
-    SanType,
+    BasicConstraints, Certificate, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose, PublicKeyData, SanType,
 };
 use sealane_runtime::{
     identity::{CONTROL_SERVER_NAME, Role, WorkloadId},
@@ -21,12 +22,20 @@ use std::{
     path::{Path, PathBuf},
 };
 
+/// The lifetime of a CA's certificate, in days.
+const CA_DAYS: u16 = 3650;
+
 #[derive(Subcommand, Debug)]
 pub(crate) enum PkiCommand {
     #[command(flatten)]
     Authority(AuthorityCommand),
     #[command(flatten)]
     Revocation(revocations::RevocationCommand),
+    /// Renew what `setup` and `join` have issued on this machine, once a third of its lifetime is left. A timer runs it.
+    ///
+    /// That is the identities, the self-signed certificate and the CA. A machine without the CA asks through the
+    /// cluster, and fetches the answer in a later run. The machine with the CA also answers those requests.
+    Renew,
 }
 
 /// The commands that work on the CA's files, and need no cluster.
@@ -81,7 +90,7 @@ pub(crate) enum AuthorityCommand {
         #[arg(long, value_name = "DIR")]
         out: Option<PathBuf>,
         /// Days of validity.
-        #[arg(long, default_value_t = 365)]
+        #[arg(long, default_value_t = sealane_wire::IDENTITY_DAYS)]
         days: u16,
         /// Overwrite existing files.
         #[arg(long)]
@@ -189,15 +198,17 @@ impl CertificateAuthority {
             bail!("--cluster {cluster:?}: use lower-case letters, digits, hyphens and dots");
         }
         let key = KeyPair::generate()?;
+        let certificate = Self::params(cluster).self_signed(&key)?.pem();
+        Ok(Self { cluster: cluster.to_owned(), pair: CertificateAndKey { certificate, key: key.serialize_pem() } })
+    }
+
+    fn params(cluster: &str) -> CertificateParams {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, format!("Sealane CA {cluster}"));
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        validity(&mut params, 3650);
-        Ok(Self {
-            cluster: cluster.to_owned(),
-            pair: CertificateAndKey { certificate: params.self_signed(&key)?.pem(), key: key.serialize_pem() },
-        })
+        validity(&mut params, CA_DAYS);
+        params
     }
 
     /// Loads the CA that `pki init` wrote to `dir`.
@@ -214,13 +225,17 @@ impl CertificateAuthority {
     }
 
     pub(crate) fn issue(&self, subject: &Subject) -> anyhow::Result<CertificateAndKey> {
+        let key = KeyPair::generate()?;
+        let certificate = self.sign(subject.params(&self.cluster)?, &key)?.pem();
+        Ok(CertificateAndKey { certificate, key: key.serialize_pem() })
+    }
+
+    fn sign(&self, mut params: CertificateParams, key: &impl PublicKeyData) -> anyhow::Result<Certificate> {
         let ca_key = KeyPair::try_from(&pem::private_key(self.pair.key.as_bytes())?)?;
         let ca = pem::certificates(self.pair.certificate.as_bytes())?;
         let issuer = Issuer::from_ca_cert_der(ca.first().context("ca.crt is empty")?, ca_key)?;
-        let mut params = subject.params(&self.cluster)?;
         params.use_authority_key_identifier_extension = true;
-        let key = KeyPair::generate()?;
-        Ok(CertificateAndKey { certificate: params.signed_by(&key, &issuer)?.pem(), key: key.serialize_pem() })
+        Ok(params.signed_by(key, &issuer)?)
     }
 }
 

@@ -4,6 +4,7 @@
 //! Both store only the paths of keys, never the keys themselves.
 use crate::{
     Connection, Output,
+    atomic_file::{self, Access},
     commands::start::setup,
     output::{print, table},
 };
@@ -13,9 +14,7 @@ use serde::Deserialize;
 use serde_json::json;
 use std::{
     collections::BTreeMap,
-    fs::{self, OpenOptions},
-    io::Write,
-    os::unix::fs::OpenOptionsExt,
+    fs,
     path::{Path, PathBuf},
 };
 
@@ -98,17 +97,12 @@ impl ContextsFile {
         text + "\n"
     }
 
-    /// Replaces the file atomically, by writing a temporary file and renaming it.
     fn write(&self, path: &Path) -> anyhow::Result<()> {
         let name = || path.display().to_string();
         if let Some(folder) = path.parent() {
             fs::create_dir_all(folder).with_context(name)?;
         }
-        let temp = path.with_extension("new");
-        let mut out =
-            OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temp).with_context(name)?;
-        out.write_all(self.text().as_bytes()).with_context(name)?;
-        fs::rename(&temp, path).with_context(name)
+        atomic_file::write(path, self.text().as_bytes(), Access::PRIVATE)
     }
 }
 

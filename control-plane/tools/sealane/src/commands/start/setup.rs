@@ -1,6 +1,9 @@
 //! `sealane setup`, which turns a server with the binaries installed into a mail relay, and the
 //! commands that add more machines.
 mod acme;
+pub(crate) mod automation;
+mod backups;
+mod config_edit;
 mod files;
 pub(crate) mod invite;
 pub(crate) mod join;
@@ -19,11 +22,14 @@ mod tenant;
 mod volume_key;
 
 pub(crate) use machine::{is_public, public_addresses};
-pub(crate) use plan::{CONFIG, CONTEXTS, RELAY_CONFIG};
+pub(crate) use plan::{CA, CONFIG, CONTEXTS, PKI, RELAY_CONFIG, public_subject};
 
 use crate::{
-    Connection, Output,
-    commands::protect_and_prove::pki::{CertificateAndKey, Subject},
+    Connection, Output, UsageError,
+    commands::{
+        operate::backup::saved_machine,
+        protect_and_prove::pki::{CertificateAndKey, Subject},
+    },
     local_config,
     output::print,
     x509,
@@ -32,8 +38,9 @@ use anyhow::{Context, ensure};
 use clap::Args;
 use files::{FileOutcome, FileSet, Files, Owner};
 use own_cluster::PolicyFile;
-use plan::{CA, FirstPolicy, Machine, PKI, POLICY};
+use plan::{FirstPolicy, Machine, POLICY};
 use rand::Rng;
+use restore::SavedMachine;
 use sealane_config::relay::RelayNodeConfig;
 use sealane_dns_records::{Purpose, Record};
 use sealane_runtime::{identity::Role, pem::PemFile};
@@ -60,8 +67,8 @@ const PASSWORD_LEN: usize = 26;
 #[derive(Args, Debug)]
 pub(crate) struct SetupArgs {
     /// The name of this mail server, as in its MX record.
-    #[arg(long, value_name = "NAME")]
-    hostname: String,
+    #[arg(long, value_name = "NAME", required_unless_present = "restore")]
+    hostname: Option<String>,
     /// A domain to relay mail for; may be given several times.
     #[arg(long, value_name = "DOMAIN", required_unless_present = "restore")]
     domain: Vec<String>,
@@ -94,6 +101,8 @@ pub(crate) struct SetupArgs {
     acme: acme::AcmeArgs,
     #[command(flatten)]
     tenant: tenant::TenantArgs,
+    #[command(flatten)]
+    backup: backups::BackupArgs,
     #[command(flatten)]
     restore: restore::RestoreArgs,
     /// The address at which other machines of the cluster reach this one. Default: its address on
@@ -157,6 +166,14 @@ impl InstallTarget {
             parts.extend(plan::accounts(machine));
         }
         Ok(parts)
+    }
+
+    /// Returns the units of a timer, unless a package has installed them.
+    fn timer_units(&self, units: [(&str, &str); 2], programs: Option<&Path>) -> anyhow::Result<Vec<FileSet>> {
+        if units.iter().all(|(name, _)| self.root.join("usr/lib/systemd/system").join(name).exists()) {
+            return Ok(Vec::new());
+        }
+        Ok(plan::units(units, &self.programs(programs)?))
     }
 
     fn programs(&self, given: Option<&Path>) -> anyhow::Result<String> {
@@ -229,9 +246,7 @@ fn public_pair(certificate: &Path, key: Option<&Path>, hostname: &str) -> anyhow
 }
 
 fn is_self_signed(certificate: &Path) -> bool {
-    let chain = PemFile::read(certificate).and_then(|file| file.certificates());
-    let own = chain.ok().and_then(|chain| x509::info(chain.first()?).ok());
-    own.is_some_and(|info| info.is_self_signed)
+    x509::first(certificate).and_then(|own| x509::info(&own)).is_ok_and(|info| info.is_self_signed)
 }
 
 fn random_text(length: usize) -> String {
@@ -297,7 +312,24 @@ fn bootstrap_files(
         let postmaster = Vec::from_iter(policy.domains.first().map(|domain| format!("postmaster@{domain}")));
         parts.push(notices::policy_file(if args.notify.is_empty() { &postmaster } else { &args.notify })?);
     }
+    if machine.is_automated {
+        parts.extend(automation::files(site, args.programs.as_deref())?);
+    }
+    parts.extend(args.backup.files(site, args.programs.as_deref())?);
     Ok(parts)
+}
+
+/// Returns the name of the mail server, from the command line or from the backup.
+fn hostname(given: Option<&str>, saved: Option<&SavedMachine<'_>>) -> anyhow::Result<String> {
+    let given = given.map(|name| full_name("--hostname", name)).transpose()?;
+    match (given, saved.map(|saved| &saved.relay.hostname)) {
+        (Some(given), Some(saved)) if !given.eq_ignore_ascii_case(saved) => {
+            anyhow::bail!("--hostname: the backup has the configuration of {saved}. Leave the option out")
+        }
+        (Some(name), _) => Ok(name),
+        (None, Some(name)) => Ok(name.clone()),
+        (None, None) => Err(UsageError("this backup has no configuration: add --hostname".to_owned()).into()),
+    }
 }
 
 /// The state of the services after an installation.
@@ -312,7 +344,9 @@ enum Stage {
 
 pub(crate) async fn run(args: SetupArgs, connection: &Connection, output: Output) -> anyhow::Result<()> {
     let site = InstallTarget::new(args.root.as_deref(), args.dry_run)?;
-    let hostname = full_name("--hostname", &args.hostname)?;
+    let backup = args.restore.header()?;
+    let saved = backup.as_ref().and_then(|header| header.machine.as_ref()).map(SavedMachine::new).transpose()?;
+    let hostname = hostname(args.hostname.as_deref(), saved.as_ref())?;
     let domains = args.domain.iter().map(|d| full_name("--domain", d)).collect::<anyhow::Result<Vec<_>>>()?;
     args.route.as_deref().map(split_route).transpose()?;
     let tenant = args.tenant.settings(&domains, args.route.as_deref())?;
@@ -327,12 +361,25 @@ pub(crate) async fn run(args: SetupArgs, connection: &Connection, output: Output
         address: checked_address(args.address),
         peers: Vec::new(),
         bootstraps: true,
-        shards: args.restore.shards()?,
+        shards: backup.as_ref().map(|header| header.shards),
         encrypts: volume_key::is_wanted(&files, true),
+        is_automated: automation::is_wanted(&files),
         v6: addresses.iter().any(|a| a.is_ipv6() && is_public(a)),
         acme: args.acme.settings(&domains)?,
         shared: SharedSettings::default(),
     };
+    let mut unpacked = Vec::new();
+    if let Some(saved) = &saved {
+        saved.replace_with(&mut machine).await?;
+        prepare(&site, &machine).await?;
+        unpacked = saved.unpack(&machine, site.dry_run)?;
+        // From here on, this is a machine that was set up before.
+        files = Files::below(&site.root)?;
+        machine.encrypts = volume_key::is_wanted(&files, true);
+        machine.is_automated = automation::is_wanted(&files);
+        let acme = saved.relay.certificate.acme().filter(|_| !site.dry_run);
+        machine.acme = acme.map(acme::AcmeSettings::of).transpose()?.or(machine.acme);
+    }
     if let Some(file) = &args.relay_settings {
         machine.shared.relay_node = Fields::read(file)?;
         let name = format!("{RELAY_CONFIG} with the fields of {}", file.display());
@@ -341,19 +388,24 @@ pub(crate) async fn run(args: SetupArgs, connection: &Connection, output: Output
     let first = first_policy(&args, &machine, domains, tenant);
     let parts = bootstrap_files(&args, connection.key.as_deref(), &site, &machine, &first)?;
     if args.restore.is_given() {
-        files.adopt(PKI, &parts);
+        files.adopt(if saved.is_some() { saved_machine::FOLDER } else { PKI }, &parts);
     }
     files.refuse_foreign(&parts)?;
     prepare(&site, &machine).await?;
-    let outcomes = files.write(parts, site.dry_run)?;
+    let mut outcomes = files.write(parts, site.dry_run)?;
+    outcomes.retain(|(path, _)| unpacked.iter().all(|(other, _)| other != path));
+    outcomes.extend(unpacked);
     let stage = start(&site, &outcomes).await?;
     // Its configuration may also be a copy from a lost machine.
     let has_sendmail = files.exists(sealane_sendmail::CONFIG_PATH);
     let mut restored = None;
     let mut replicas = 1;
     if stage == Stage::Running {
-        services::until_ready(services::CONTROL, BOOTSTRAP_TIMEOUT).await?;
-        if args.restore.is_given() {
+        let timeout = if machine.bootstraps { BOOTSTRAP_TIMEOUT } else { join::JOIN_TIMEOUT };
+        services::until_ready(services::CONTROL, timeout).await?;
+        if !machine.bootstraps {
+            replicas = own_cluster::status().await?.replicas;
+        } else if args.restore.is_given() {
             restored = Some(args.restore.run(&machine, &own_cluster::connection()).await?);
         } else {
             let status = own_cluster::status().await?;
@@ -409,8 +461,9 @@ pub(crate) async fn run(args: SetupArgs, connection: &Connection, output: Output
     } else {
         sendmail::advice(has_sendmail)
     };
-    print(output, &summary.json(), || summary.text() + advice);
-    Ok(())
+    let backups = if site.dry_run { String::new() } else { args.backup.advice() };
+    print(output, &summary.json(), || summary.text() + advice + "\n" + &backups);
+    if stage == Stage::Running { args.backup.run_first() } else { Ok(()) }
 }
 
 /// Returns the records to publish for the `domains` of a policy.
@@ -456,7 +509,7 @@ async fn start(site: &InstallTarget, outcomes: &[(String, FileOutcome)]) -> anyh
         return Ok(Stage::Written);
     }
     if services::has_systemd() {
-        services::start(&[&plan::unit_names()[..], &[notices::TIMER]].concat())?;
+        services::start(&[&plan::unit_names()[..], &automation::timers()].concat())?;
     } else {
         // On a repeated run, the user may have just started the services, so give them time to
         // answer.

@@ -4,6 +4,7 @@
 use super::{outbox::Outbox, ping, update, with_defaults};
 use crate::{
     Connection, Output,
+    atomic_file::{self, Access},
     commands::{
         operate::doctor::{CheckArgs, Report, configuration, examine},
         start::setup::machine,
@@ -21,9 +22,7 @@ use sealane_doctor::{
 use sealane_wire::{DOCTOR_PREFIX, v1};
 use serde_json::json;
 use std::{
-    fs::{self, File, OpenOptions},
-    io::Write,
-    os::unix::fs::OpenOptionsExt,
+    fs::{self, File},
     path::{Path, PathBuf},
 };
 
@@ -61,7 +60,7 @@ pub(super) async fn run(args: &RunArgs, given: &Connection, output: Output) -> a
     let queued_before = state.unsent.len();
     failures.extend(enter(&mut state, run, &seen, examination.is_complete, &outbox).await.err());
     let written = state.unsent.len() - queued_before;
-    drop(save(&file, &state.encode_to_vec()));
+    drop(atomic_file::write(&file, &state.encode_to_vec(), Access::PRIVATE));
 
     let ledger = state.ledger.clone().unwrap_or_default();
     let faults = run.faults(&ledger);
@@ -71,7 +70,7 @@ pub(super) async fn run(args: &RunArgs, given: &Connection, output: Output) -> a
         is_called = ping::call(document).await.map_err(|e| failures.push(e)).is_ok();
     }
     failures.extend(outbox.send(&mut state.unsent).await);
-    failures.extend(save(&file, &state.encode_to_vec()).with_context(|| format!("writing {}", file.display())).err());
+    failures.extend(atomic_file::write(&file, &state.encode_to_vec(), Access::PRIVATE).err());
     if state.settings.is_some() && outbox.addresses().is_empty() && document.is_none() && !faults.is_empty() {
         failures.push(anyhow!("nobody gets notices: name addresses in `to` of the document Notices/site"));
     }
@@ -148,7 +147,11 @@ fn usable_configuration(original: &Path, folder: &Path, findings: &[Finding]) ->
         let owner = machine::account(Path::new("/"), account)
             .filter(|_| machine::is_root() && original.starts_with("/etc/sealane"));
         // The relay's program then runs under that account. Without a copy, only this fallback is missing.
-        drop(save(&copy, &text).and_then(|()| std::os::unix::fs::chown(&copy, owner.map(|(user, _)| user), None)));
+        drop(atomic_file::write(
+            &copy,
+            &text,
+            Access { owner: (owner.map(|(user, _)| user), None), ..Access::PRIVATE },
+        ));
     }
     original.to_owned()
 }
@@ -158,13 +161,4 @@ fn lock(folder: &Path) -> anyhow::Result<File> {
     let locked =
         fs::create_dir_all(folder).and_then(|()| File::open(folder)).and_then(|file| file.lock().map(|()| file));
     locked.with_context(|| folder.display().to_string())
-}
-
-/// Replaces a file atomically, with one that only its owner may read.
-fn save(file: &Path, content: &[u8]) -> std::io::Result<()> {
-    let temporary = file.with_extension("new");
-    let mut out = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
-    out.write_all(content)?;
-    out.sync_all()?;
-    fs::rename(&temporary, file)
 }

@@ -1,12 +1,13 @@
 //! Writes the files of an installation idempotently, and never overwrites a file that setup did not
 //! create.
 use super::machine;
+use crate::atomic_file::{self, Access};
 use anyhow::{Context, bail};
 use std::{
     collections::BTreeSet,
-    fs::{self, DirBuilder, OpenOptions, Permissions},
-    io::{ErrorKind, Write},
-    os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt},
+    fs::{self, DirBuilder, Permissions},
+    io::ErrorKind,
+    os::unix::fs::{DirBuilderExt, PermissionsExt},
     path::{Path, PathBuf},
 };
 
@@ -156,7 +157,7 @@ impl Files {
                 Contents::Secret(make) => make()?,
             };
             for (file, text) in part.files.iter().zip(texts) {
-                self.put(file, &text).with_context(|| format!("writing {}", self.real(&file.path).display()))?;
+                self.put(file, &text)?;
             }
         }
         Ok(outcomes)
@@ -210,44 +211,27 @@ impl Files {
         self.ours.extend(paths.chain([MANIFEST.to_owned()]));
         let lines: Vec<&str> = self.ours.iter().map(String::as_str).collect();
         let text = format!("{}\n", lines.join("\n"));
-        self.put(&Target::open(MANIFEST), &text).with_context(|| format!("writing {}", self.real(MANIFEST).display()))
+        self.put(&Target::open(MANIFEST), &text)
     }
 
     /// Writes a file atomically, with its permissions and owner already set.
     fn put(&self, file: &Target, text: &str) -> anyhow::Result<()> {
         let path = self.real(&file.path);
-        let folder = path.parent().context("a file without a folder")?;
-        let private = file.path.starts_with("/etc/sealane/pki/");
-        make_folder(folder, if private { 0o700 } else { 0o755 })?;
-        let mut temp = path.clone().into_os_string();
-        temp.push(".new");
-        let temp = PathBuf::from(temp);
-        if temp.exists() {
-            fs::remove_file(&temp)?;
-        }
-        let mut out = OpenOptions::new().write(true).create_new(true).mode(file.mode).open(&temp)?;
-        // Set the mode explicitly, because the umask applies at creation.
-        out.set_permissions(Permissions::from_mode(file.mode))?;
-        out.write_all(text.as_bytes())?;
-        out.sync_all()?;
-        self.set_owner(&temp, file.owner)?;
-        fs::rename(&temp, &path)?;
-        Ok(())
-    }
-
-    /// Changes a file's owner if the account exists. In an image it may not, and the owner is then
-    /// set at first boot.
-    fn set_owner(&self, path: &Path, owner: Owner) -> anyhow::Result<()> {
-        set_owner(&self.root, path, owner)
+        make_parent(&file.path, &path)?;
+        atomic_file::write(&path, text.as_bytes(), Access { mode: file.mode, owner: ids(&self.root, file.owner) })
     }
 }
 
-fn set_owner(root: &Path, path: &Path, owner: Owner) -> anyhow::Result<()> {
-    let account = owner.account().and_then(|name| machine::account(root, name));
-    if let Some((user, group)) = account {
-        std::os::unix::fs::chown(path, Some(user), Some(group))?;
-    }
-    Ok(())
+/// Returns the ids of an account if it exists. In an image it may not, and the owner is then set at first boot.
+fn ids(root: &Path, owner: Owner) -> (Option<u32>, Option<u32>) {
+    owner.account().and_then(|name| machine::account(root, name)).unzip()
+}
+
+/// Creates the folder of the file `installed`, which is really at `path`.
+pub(super) fn make_parent(installed: &str, path: &Path) -> anyhow::Result<()> {
+    let folder = path.parent().context("a file without a folder")?;
+    let mode = if installed.starts_with("/etc/sealane/pki/") { 0o700 } else { 0o755 };
+    make_folder(folder, mode).with_context(|| folder.display().to_string())
 }
 
 /// Creates a directory with the permissions `mode`, and any missing parents with 0755.
@@ -271,7 +255,8 @@ pub(crate) fn volume(path: &Path) -> anyhow::Result<()> {
         return Ok(());
     }
     make_folder(path, 0o700).with_context(|| path.display().to_string())?;
-    set_owner(Path::new("/"), path, Owner::Control)
+    let (user, group) = ids(Path::new("/"), Owner::Control);
+    Ok(std::os::unix::fs::chown(path, user, group)?)
 }
 
 #[cfg(test)]

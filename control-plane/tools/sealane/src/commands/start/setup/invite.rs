@@ -44,6 +44,9 @@ pub(crate) struct InviteArgs {
     /// but not those in `listeners`. The files and sockets that they name must exist there.
     #[arg(long)]
     with_settings: bool,
+    /// Give a machine of the cluster new identities, because its own have expired. `join` then changes nothing else.
+    #[arg(long, conflicts_with_all = ["address", "hostname", "with_settings", "copies"])]
+    renew: bool,
     /// The file to write, which must not exist yet; - is standard output. Default: NAME.invitation.
     #[arg(long, alias = "to", value_name = "FILE")]
     out: Option<PathBuf>,
@@ -86,6 +89,9 @@ pub(crate) struct Invitation {
     /// It is empty without `--with-settings`.
     #[serde(default)]
     pub(crate) shared: SharedSettings,
+    /// Whether it is for a machine that has joined before.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) renews: bool,
 }
 
 pub(crate) const VERSION: u32 = 1;
@@ -110,7 +116,8 @@ fn members(nodes: &[v1::NodeInfo], name: &str) -> anyhow::Result<Vec<String>> {
         ensure!(
             node.name != own,
             "{own} belongs to the cluster already: choose another name. \
-             If its machine is lost, this brings a new one in its place: sealane node replace {own}"
+             If its machine is lost, this brings a new one in its place: sealane node replace {own}\n\
+             If its identities have expired, add --renew"
         );
         let here = node.address.parse::<SocketAddr>();
         if here.is_ok_and(|a| a.ip().is_loopback()) {
@@ -186,6 +193,14 @@ fn write(to: &Path, text: &str) -> anyhow::Result<()> {
     file.write_all(text.as_bytes()).with_context(name)
 }
 
+fn handover(file: &Path, place: &str) -> String {
+    let file = file.display();
+    format!(
+        "{file} contains private keys: copy it over a secure channel, and delete it afterwards. \
+         {place}:\n\n  sealane join {file}\n"
+    )
+}
+
 pub(crate) async fn run(args: InviteArgs, connection: &Connection, output: Output) -> anyhow::Result<()> {
     check_name(&args.name)?;
     let authority = CertificateAuthority::read(&args.dir).context(
@@ -207,7 +222,11 @@ pub(crate) async fn run(args: InviteArgs, connection: &Connection, output: Outpu
         (None, _) => bail!("relay-node.yaml: certificate: none"),
     };
     let nodes = connection.first(|c| async move { AdminClient::new(c).list_nodes(v1::ListNodesRequest {}).await });
-    let control = members(&nodes.await?.nodes, &args.name)?;
+    let nodes = nodes.await?.nodes;
+    let own = format!("control-plane-{}", args.name);
+    let is_member = nodes.iter().any(|node| node.name == own && !NodeState::of(node).is_gone());
+    ensure!(is_member || !args.renew, "--renew: there is no node {own}: sealane node list");
+    let control = if args.renew { Vec::new() } else { members(&nodes, &args.name)? };
     let issue = |name: String, role| authority.issue(&plan::subject(&name, role));
     let invitation = Invitation {
         version: VERSION,
@@ -215,7 +234,7 @@ pub(crate) async fn run(args: InviteArgs, connection: &Connection, output: Outpu
         address: args.address,
         control,
         ca: authority.pair.certificate.clone(),
-        control_plane: issue(format!("control-plane-{}", args.name), Role::Control)?,
+        control_plane: issue(own, Role::Control)?,
         relay_node: issue(format!("relay-node-{}", args.name), Role::Relay)?,
         doctor: Some(authority.issue(&notices::subject(&args.name))?),
         public,
@@ -225,13 +244,22 @@ pub(crate) async fn run(args: InviteArgs, connection: &Connection, output: Outpu
         encrypted: local_config::read(Path::new(CONFIG))
             .is_ok_and(|c: ControlPlaneConfig| c.data_dir.join("KEY").exists()),
         shared: if args.with_settings { settings.clone() } else { SharedSettings::default() },
+        renews: args.renew,
     };
+    let to = args.out.unwrap_or_else(|| PathBuf::from(format!("{}.invitation", args.name)));
+    // This needs no quorum, which the cluster may lack until the machine is back.
+    if args.renew {
+        write(&to, &serde_json::to_string_pretty(&invitation)?)?;
+        if to != Path::new("-") {
+            print(output, &json!({ "file": to.display().to_string() }), || handover(&to, "On that machine"));
+        }
+        return Ok(());
+    }
     let status =
         connection.first(|c| async move { AdminClient::new(c).cluster_status(v1::ClusterStatusRequest {}).await });
     let replicas = args.copies.unwrap_or(default_replication_factor(&status.await?));
     let request = v1::WantCopiesRequest { copies: replicas };
     let replication = connection.first(|c| async move { AdminClient::new(c).want_copies(request).await }).await?;
-    let to = args.out.unwrap_or_else(|| PathBuf::from(format!("{}.invitation", args.name)));
     write(&to, &serde_json::to_string_pretty(&invitation)?)?;
     if !args.with_settings && !settings.names().is_empty() {
         eprintln!(
@@ -257,7 +285,6 @@ pub(crate) async fn run(args: InviteArgs, connection: &Connection, output: Outpu
     let value =
         json!({ "file": to.display().to_string(), "copies": replication.replicas, "wantedCopies": replication.wanted });
     print(output, &value, || {
-        let file = to.display();
         let peer = peer.unwrap_or_else(|| format!("ADDRESS:{PORT}"));
         let more = if missing.is_empty() {
             String::new()
@@ -279,10 +306,7 @@ pub(crate) async fn run(args: InviteArgs, connection: &Connection, output: Outpu
                 replication.replicas, args.name
             )
         };
-        format!(
-            "{file} contains private keys: copy it over a secure channel, and delete it afterwards. \
-             On the new machine, with the same programs:\n\n  sealane join {file}\n{more}\n{then}"
-        )
+        format!("{}{more}\n{then}", handover(&to, "On the new machine, with the same programs"))
     });
     Ok(())
 }
@@ -346,6 +370,7 @@ mod tests {
             bootstraps: true,
             shards: None,
             encrypts: true,
+            is_automated: true,
             v6: false,
             acme: None,
             pickup_url: None,

@@ -1,6 +1,6 @@
 //! `sealane join`: adds a new machine to the cluster, using an invitation.
 use super::{
-    InstallTarget, RELAY_READY_TIMEOUT, checked_address,
+    InstallTarget, RELAY_READY_TIMEOUT, automation, checked_address,
     files::{FileOutcome, FileSet, Files, Owner, Target},
     invite::{Invitation, VERSION},
     is_public, machine, notices,
@@ -9,7 +9,13 @@ use super::{
     summary::{files_json, files_text, not_started},
     volume_key,
 };
-use crate::{Output, commands::start::setup::Stage, input, output::print};
+use crate::{
+    Output,
+    commands::{protect_and_prove::pki::renewal::is_same_ca, start::setup::Stage},
+    input,
+    output::print,
+    x509,
+};
 use anyhow::{Context, bail, ensure};
 use clap::Args;
 use serde_json::json;
@@ -21,7 +27,7 @@ use std::{
 
 /// Timeout for the new control-plane node to become ready. It may first have to copy replicas from
 /// other nodes.
-const JOIN_TIMEOUT: Duration = Duration::from_secs(600);
+pub(super) const JOIN_TIMEOUT: Duration = Duration::from_secs(600);
 /// Maximum size of an invitation, in bytes.
 const MAX_INVITATION_BYTES: usize = 1 << 20;
 
@@ -63,20 +69,43 @@ fn parse(bytes: &[u8]) -> anyhow::Result<Invitation> {
     serde_json::from_value(whole).context("this invitation is incomplete: copy the file again")
 }
 
+/// Returns the CA's certificate, and the identities of both nodes.
+fn identities(invitation: &Invitation, machine: &Machine) -> Vec<FileSet> {
+    let stem = |name: String| format!("/etc/sealane/{name}");
+    vec![
+        FileSet::text(Target::open(CA), invitation.ca.clone()),
+        plan::given(&stem(machine.control_name()), Owner::Control, &invitation.control_plane),
+        plan::given(&stem(machine.relay_name()), Owner::Relay, &invitation.relay_node),
+    ]
+}
+
+/// Replaces the identities of a machine that has joined before. Its processes load them without a restart.
+fn renew(invitation: &Invitation, machine: &Machine, site: &InstallTarget, output: Output) -> anyhow::Result<()> {
+    let mut files = Files::below(&site.root)?;
+    let name = machine.control_name();
+    ensure!(
+        files.exists(&format!("/etc/sealane/{name}.crt")),
+        "this invitation renews {name}, which is not on this machine"
+    );
+    let given = sealane_runtime::pem::certificates(invitation.ca.as_bytes())?;
+    let own = x509::first(&files.real(CA))?;
+    ensure!(given.iter().any(|ca| is_same_ca(&own, ca)), "this invitation is from another cluster");
+    let parts = identities(invitation, machine).into_iter().chain(invitation.doctor.as_ref().map(notices::given));
+    let outcomes = files.write(parts.map(FileSet::replacing).collect(), site.dry_run)?;
+    print(output, &json!({ "files": files_json(&outcomes, site.dry_run) }), || {
+        files_text(&outcomes, site.dry_run)
+            + "\nThe nodes load these within seconds. Delete the invitation: it has keys."
+    });
+    Ok(())
+}
+
 fn parts(
     invitation: &Invitation,
     machine: &Machine,
     site: &InstallTarget,
     programs: Option<&Path>,
 ) -> anyhow::Result<Vec<FileSet>> {
-    let stem = |name: String| format!("/etc/sealane/{name}");
-    let control = stem(machine.control_name());
-    let relay = stem(machine.relay_name());
-    let mut parts = vec![
-        FileSet::text(Target::open(CA), invitation.ca.clone()),
-        plan::given(&control, Owner::Control, &invitation.control_plane),
-        plan::given(&relay, Owner::Relay, &invitation.relay_node),
-    ];
+    let mut parts = identities(invitation, machine);
     parts.extend(match (&invitation.acme, &invitation.public) {
         (Some(acme), _) => acme.ca_file(),
         (None, Some(pair)) => Some(plan::given(plan::PUBLIC, Owner::Relay, pair)),
@@ -87,6 +116,9 @@ fn parts(
     parts.extend(site.system_parts(machine, programs)?);
     parts.extend(invitation.doctor.as_ref().map(notices::given));
     parts.extend(notices::units(site, programs)?);
+    if machine.is_automated {
+        parts.extend(automation::files(site, programs)?);
+    }
     Ok(parts)
 }
 
@@ -102,11 +134,15 @@ pub(crate) async fn run(args: JoinArgs, output: Output) -> anyhow::Result<()> {
         bootstraps: false,
         shards: None,
         encrypts: volume_key::is_wanted(&files, invitation.encrypted),
+        is_automated: automation::is_wanted(&files),
         v6: machine::addresses().iter().any(|a| a.is_ipv6() && is_public(a)),
         acme: invitation.acme.clone(),
         pickup_url: invitation.pickup_url.clone(),
         shared: invitation.shared.clone(),
     };
+    if invitation.renews {
+        return renew(&invitation, &machine, &site, output);
+    }
     let programs = args.programs.as_deref();
     let planned = files.write(parts(&invitation, &machine, &site, programs)?, true)?;
     if let Some((path, _)) = planned.iter().find(|(_, outcome)| *outcome == FileOutcome::Differs) {

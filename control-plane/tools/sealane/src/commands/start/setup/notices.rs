@@ -15,7 +15,6 @@ use crate::{
     },
     connect::call_error,
     input,
-    local_config::{self, ControlPlaneConfig},
     output::print,
 };
 use anyhow::{Context, ensure};
@@ -31,7 +30,7 @@ use std::path::{Path, PathBuf};
 /// The policy file with the Notices document of a new cluster.
 pub(super) const POLICY: &str = "/etc/sealane/notices.yaml";
 /// The files of the timer's identity, without their extensions.
-const IDENTITY: &str = "/etc/sealane/doctor";
+pub(crate) const IDENTITY: &str = "/etc/sealane/doctor";
 pub(super) const TIMER: &str = "sealane-doctor.timer";
 const UNITS: [(&str, &str); 2] = [
     ("sealane-doctor.service", include_str!("../../../../systemd/sealane-doctor.service")),
@@ -84,10 +83,7 @@ pub(super) fn given(pair: &CertificateAndKey) -> FileSet {
 
 /// Returns the units, unless a package has installed them.
 pub(super) fn units(site: &InstallTarget, programs: Option<&Path>) -> anyhow::Result<Vec<FileSet>> {
-    if site.root.join("usr/lib/systemd/system").join(TIMER).exists() {
-        return Ok(Vec::new());
-    }
-    Ok(plan::units(UNITS, &site.programs(programs)?))
+    site.timer_units(UNITS, programs)
 }
 
 /// Returns the Notices document of a new site. Fails if an address is invalid.
@@ -160,9 +156,9 @@ pub(crate) async fn install(args: InstallArgs, output: Output) -> anyhow::Result
     if let Some(file) = &args.identity {
         parts.push(given(&read_identity(file, &files)?).replacing());
     } else {
-        let node: ControlPlaneConfig = local_config::read(&files.real(CONFIG))?;
+        let machine = plan::machine_name(&files.real(CONFIG))?;
         // Running it again renews the identity.
-        parts.push(given(&authority()?.issue(&subject(node.name.as_deref().unwrap_or("1")))?).replacing());
+        parts.push(given(&authority()?.issue(&subject(&machine))?).replacing());
         if site.acts() {
             apply(&args.to).await?;
         }

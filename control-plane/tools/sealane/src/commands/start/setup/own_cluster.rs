@@ -1,7 +1,7 @@
 //! Calls to the cluster that setup has just started, and its first policy.
 use super::{
     notices,
-    plan::{CA, PKI, PORT},
+    plan::{CA, LOOPBACK, PKI},
     providers,
 };
 use crate::{
@@ -16,7 +16,7 @@ use std::{path::Path, process::Command};
 /// Returns the connection to this machine's control plane, with the identity that setup has issued.
 pub(super) fn connection() -> Connection {
     Connection {
-        control: vec![format!("127.0.0.1:{PORT}")],
+        control: vec![LOOPBACK.to_owned()],
         cert: Some(format!("{PKI}/admin.crt").into()),
         key: Some(format!("{PKI}/admin.key").into()),
         ca: Some(CA.into()),
@@ -66,9 +66,8 @@ fn with_advice(error: &anyhow::Error, files: &str) -> anyhow::Error {
 /// Runs `sealane policy apply` as a subprocess, exactly as an administrator would.
 pub(super) fn apply_file(file: &str) -> anyhow::Result<()> {
     let me = std::env::current_exe().context("locating this program")?;
-    let flags = ["--control", &format!("127.0.0.1:{PORT}")].map(str::to_owned);
     let done = Command::new(me)
-        .args(flags)
+        .args(["--control", LOOPBACK])
         .args(["--cert", &format!("{PKI}/admin.crt")])
         .args(["--key", &format!("{PKI}/admin.key"), "--ca", CA])
         .args(["policy", "apply", "-f", file])

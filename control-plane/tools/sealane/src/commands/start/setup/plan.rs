@@ -1,15 +1,19 @@
 //! Generates the contents of the files that setup installs on one machine.
 use super::{
     acme::AcmeSettings,
+    automation::{CONTROL_FIELDS, OTHER_FIELDS},
     files::{Contents, FileSet, Owner, Target},
     shared_settings::SharedSettings,
     tenant::Tenant,
     volume_key,
 };
-use crate::commands::protect_and_prove::pki::{CertificateAndKey, CertificateAuthority, Subject};
+use crate::{
+    commands::protect_and_prove::pki::{CertificateAndKey, CertificateAuthority, Subject},
+    local_config::{self, ControlPlaneConfig},
+};
 use sealane_runtime::identity::Role;
 use sealane_types::AccessScope;
-use sealane_wire::v1;
+use sealane_wire::{IDENTITY_DAYS, v1};
 use std::{
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     path::{Path, PathBuf},
@@ -25,12 +29,11 @@ pub(crate) const DATA: &str = "/var/lib/sealane";
 pub(crate) const CONTEXTS: &str = "/etc/sealane/contexts.yaml";
 /// The control plane's gRPC port, which other nodes and the CLI connect to.
 pub(crate) const PORT: u16 = 7000;
+/// Where a machine reaches its own node, whatever its address.
+pub(super) const LOOPBACK: &str = "127.0.0.1:7000";
 /// The loopback ports on which the control plane and the relay node serve metrics and `/readyz`.
 pub(crate) const CONTROL_METRICS: u16 = 9090;
 pub(crate) const RELAY_METRICS: u16 = 9091;
-
-/// Validity of the certificates that setup issues, in days.
-const VALIDITY_DAYS: u16 = 365;
 
 pub(super) const UNITS: [(&str, &str); 2] = [
     ("sealane-control-plane.service", include_str!("../../../../systemd/sealane-control-plane.service")),
@@ -53,6 +56,8 @@ pub(crate) struct Machine {
     pub(crate) shards: Option<u32>,
     /// Whether this machine encrypts its volume with a key that setup makes.
     pub(crate) encrypts: bool,
+    /// Whether the machine renews and heals itself. One from an earlier release does not, until `sealane automate`.
+    pub(crate) is_automated: bool,
     /// Whether the machine has a public IPv6 address.
     pub(crate) v6: bool,
     /// How the relay obtains its certificate, if that is not in a file.
@@ -100,8 +105,22 @@ impl Machine {
         format!("identity:\n  certificate: /etc/sealane/{name}.crt\n  key: /etc/sealane/{name}.key\n  ca: {CA}\n")
     }
 
-    fn control_plane(&self) -> String {
-        let name = self.control_name();
+    pub(super) fn advertised(&self) -> String {
+        SocketAddr::from((self.address, PORT)).to_string()
+    }
+
+    /// Returns the addresses of the control plane, this machine's first.
+    pub(super) fn control_addresses(&self) -> Vec<String> {
+        let own = if self.is_automated { LOOPBACK.to_owned() } else { self.advertised() };
+        std::iter::once(own).chain(self.peers.clone()).collect()
+    }
+
+    fn switches(&self, all: &'static [&'static str]) -> &'static [&'static str] {
+        if self.is_automated { all } else { &[] }
+    }
+
+    /// Returns the field `cluster` of the control plane's configuration.
+    pub(super) fn cluster(&self) -> String {
         let bootstraps = if self.bootstraps {
             "  bootstrap: true\n  # One copy of everything. \
              More machines make it three: sealane node invite\n  replicas: 1\n"
@@ -109,24 +128,27 @@ impl Machine {
             ""
         };
         let shards = self.shards.map(|shards| format!("  shards: {shards}\n")).unwrap_or_default();
+        format!("cluster:\n{bootstraps}{shards}  peers: {}\n", list(&self.peers))
+    }
+
+    fn control_plane(&self) -> String {
+        let name = self.control_name();
         let encryption = self.encrypts.then(volume_key::configuration).unwrap_or_default();
         format!(
             "# Written by sealane. docs/configuration.md describes every field.\nname: {}\nlisten: \"{}\"\n\
              # Where the other machines reach this one.\nadvertise: \"{}\"\ndataDir: {DATA}\nhostname: {}\n\
-             metricsListen: \"127.0.0.1:{CONTROL_METRICS}\"\ncluster:\n{bootstraps}{shards}  peers: {}\n{}{encryption}",
+             metricsListen: \"127.0.0.1:{CONTROL_METRICS}\"\n{}{}{encryption}",
             quoted(&name),
             self.wildcard_address(PORT),
-            SocketAddr::from((self.address, PORT)),
+            self.advertised(),
             quoted(&self.hostname),
-            list(&self.peers),
+            self.cluster(),
             Self::identity(&name)
-        ) + &self.shared.control_plane.lines()
+        ) + &self.shared.control_plane.lines(self.switches(CONTROL_FIELDS))
     }
 
     pub(super) fn relay_node(&self) -> String {
         let name = self.relay_name();
-        let own = SocketAddr::from((self.address, PORT)).to_string();
-        let control: Vec<String> = std::iter::once(own).chain(self.peers.clone()).collect();
         let https = self.has_https().then(|| format!("  https: \"{}\"\n", self.wildcard_address(443)));
         let pickup = self.pickup_url.as_deref().map(|url| format!("pickup:\n  url: {}\n", quoted(url)));
         let https = https.unwrap_or_default();
@@ -145,9 +167,9 @@ impl Machine {
             self.wildcard_address(25),
             self.wildcard_address(587),
             self.wildcard_address(465),
-            list(&control),
+            list(&self.control_addresses()),
             Self::identity(&name)
-        ) + &self.shared.relay_node.lines()
+        ) + &self.shared.relay_node.lines(self.switches(OTHER_FIELDS))
     }
 
     pub(crate) fn configurations(&self) -> [FileSet; 2] {
@@ -156,6 +178,12 @@ impl Machine {
             FileSet::text(Target::open(RELAY_CONFIG), self.relay_node()),
         ]
     }
+}
+
+/// Returns the suffix of the node names on the machine with this configuration of the control plane.
+pub(super) fn machine_name(config: &Path) -> anyhow::Result<String> {
+    let node: ControlPlaneConfig = local_config::read(config)?;
+    Ok(node.name.as_deref().unwrap_or("1").trim_start_matches("control-plane-").to_owned())
 }
 
 /// Returns the CA's private files, and a world-readable copy of its certificate.
@@ -195,7 +223,7 @@ pub(crate) fn subject(name: &str, role: Role) -> Subject {
         scope: AccessScope::UNLIMITED,
         dns: Vec::new(),
         ip: Vec::new(),
-        days: VALIDITY_DAYS,
+        days: IDENTITY_DAYS,
     }
 }
 
@@ -217,17 +245,15 @@ pub(crate) fn given(stem: &str, owner: Owner, pair: &CertificateAndKey) -> FileS
     }
 }
 
+/// Describes the self-signed SMTP certificate.
+pub(crate) fn public_subject(hostname: &str) -> Subject {
+    Subject { role: None, dns: vec![hostname.to_owned()], ..subject(hostname, Role::Relay) }
+}
+
 /// Returns the files of a self-signed SMTP certificate, for use until a publicly trusted one is
 /// installed.
 pub(crate) fn self_signed(hostname: &str) -> FileSet {
-    let subject = Subject {
-        name: hostname.to_owned(),
-        role: None,
-        scope: AccessScope::UNLIMITED,
-        dns: vec![hostname.to_owned()],
-        ip: Vec::new(),
-        days: VALIDITY_DAYS,
-    };
+    let subject = public_subject(hostname);
     FileSet::secret(pair_files(PUBLIC, Owner::Relay), move || {
         let made = subject.self_signed()?;
         Ok(vec![made.certificate, made.key])
@@ -389,11 +415,10 @@ pub(crate) fn accounts(machine: &Machine) -> [FileSet; 2] {
 /// Returns the system-wide context, which lets the CLI on this machine find the cluster without
 /// flags.
 pub(crate) fn context(machine: &Machine) -> FileSet {
-    let own = SocketAddr::from((machine.address, PORT)).to_string();
     let text = format!(
         "# Written by sealane. `sealane context list` shows it.\ncurrent: {name}\n\
          contexts:\n  {name}:\n    control: {}\n    cert: {PKI}/admin.crt\n    key: {PKI}/admin.key\n    ca: {CA}\n",
-        list(&[own]),
+        list(&machine.control_addresses()),
         name = quoted(&machine.hostname),
     );
     FileSet::text(Target::open(CONTEXTS), text)

@@ -1,21 +1,39 @@
 //! `sealane setup --restore`: a new machine takes the place of a lost one.
-use super::plan::{Machine, PKI};
+use super::{
+    config_edit,
+    files::{self, FileOutcome},
+    machine, notices,
+    plan::{CONFIG, CONTEXTS, Machine, PKI, RELAY_CONFIG, list, quoted},
+};
 use crate::{
     Connection,
+    atomic_file::{self, Access},
     commands::operate::{
         backup::{input_file::InputFile, keys::PassphraseFile},
         restore::{self, Outcome},
     },
+    local_config::{ControlPlaneConfig, RelayConfig},
 };
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use clap::Args;
 use sealane_backup::Catalog;
-use std::path::PathBuf;
+use sealane_wire::v1;
+use serde::de::DeserializeOwned;
+use std::{
+    net::SocketAddr,
+    path::{Component, Path, PathBuf},
+    time::Duration,
+};
+use tokio::{net::TcpStream, time::timeout};
+
+/// Timeout for finding out whether a node of the saved cluster still runs.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Args, Debug)]
 #[group(id = "restoring")]
 pub(super) struct RestoreArgs {
-    /// Restore this backup, a file or s3://BUCKET/KEY, instead of applying a first policy.
+    /// Restore this backup, a file or s3://BUCKET/KEY, instead of applying a first policy. One from the timer of
+    /// --backup also has the configuration and the CA, and needs no other option than its passphrase.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["root", "route", "submitter", "msmtp", "sendmail"])]
     restore: Option<PathBuf>,
     /// With --restore: a file whose first line is the backup's passphrase.
@@ -27,15 +45,18 @@ pub(super) struct RestoreArgs {
 }
 
 impl RestoreArgs {
-    /// Returns the number of shards in the backup, or `None` without one. A wrong name or passphrase is
-    /// thus noticed before the machine is changed.
-    pub(super) fn shards(&self) -> anyhow::Result<Option<u32>> {
+    /// Returns the header of the backup, or `None` without one. A wrong name or passphrase is thus noticed
+    /// before the machine is changed.
+    pub(super) fn header(&self) -> anyhow::Result<Option<v1::BackupHeader>> {
         let Some(path) = &self.restore else {
             return Ok(None);
         };
         let passphrase = self.passphrase_file.clone().map(PassphraseFile::new);
-        let header = Catalog::read_header(&mut InputFile::open(path, passphrase.as_ref())?);
-        Ok(Some(header.with_context(|| path.display().to_string())?.shards))
+        let mut file = InputFile::open(path, passphrase.as_ref())?;
+        let mut header = Catalog::read_header(&mut file).with_context(|| path.display().to_string())?;
+        // Only encryption shows who has made the backup, and root will write these files.
+        header.machine = header.machine.filter(|_| file.is_encrypted());
+        Ok(Some(header))
     }
 
     pub(super) fn is_given(&self) -> bool {
@@ -45,8 +66,7 @@ impl RestoreArgs {
     /// Restores the backup into the new cluster of `machine`.
     pub(super) async fn run(&self, machine: &Machine, own: &Connection) -> anyhow::Result<Outcome> {
         // The lost machine had identities of the same names, which may have been revoked.
-        let nodes = [machine.control_name(), machine.relay_name()].map(|name| format!("/etc/sealane/{name}.crt"));
-        let identities = nodes.into_iter().chain([format!("{PKI}/admin.crt")]);
+        let identities = identities(machine).into_iter().map(|stem| stem + ".crt");
         let args = restore::RestoreArgs {
             file: self.restore.clone(),
             hold: self.hold.clone(),
@@ -57,4 +77,104 @@ impl RestoreArgs {
         };
         Box::pin(restore::restore(args, own)).await
     }
+}
+
+/// Returns the files of the identities that setup issues, without their extensions.
+fn identities(machine: &Machine) -> [String; 4] {
+    let [control, relay] = [machine.control_name(), machine.relay_name()].map(|name| format!("/etc/sealane/{name}"));
+    [control, relay, format!("{PKI}/admin"), notices::IDENTITY.to_owned()]
+}
+
+/// The files of a lost machine, from its backup.
+pub(super) struct SavedMachine<'a> {
+    saved: &'a v1::SavedMachine,
+    control: ControlPlaneConfig,
+    pub(super) relay: RelayConfig,
+}
+
+impl<'a> SavedMachine<'a> {
+    pub(super) fn new(saved: &'a v1::SavedMachine) -> anyhow::Result<Self> {
+        fn parse<T: DeserializeOwned>(saved: &v1::SavedMachine, path: &str) -> anyhow::Result<T> {
+            let file = saved.files.iter().find(|file| file.path == path).context("it is missing")?;
+            Ok(sealane_yaml::parse(&sealane_yaml::text(&file.content)?)?)
+        }
+        let control = parse(saved, CONFIG).with_context(|| format!("{CONFIG} in the backup"))?;
+        let relay = parse(saved, RELAY_CONFIG).with_context(|| format!("{RELAY_CONFIG} in the backup"))?;
+        Ok(Self { saved, control, relay })
+    }
+
+    /// Gives `machine` the place of the lost one. If other nodes still run, it joins them, because a second cluster would
+    /// deliver the same mail.
+    pub(super) async fn replace_with(&self, machine: &mut Machine) -> anyhow::Result<()> {
+        let name = self.control.name.as_deref().unwrap_or("1");
+        name.trim_start_matches("control-plane-").clone_into(&mut machine.name);
+        let here = machine::addresses();
+        let is_elsewhere = |address: &&String| {
+            !address.parse().is_ok_and(|address: SocketAddr| address.ip().is_loopback() || here.contains(&address.ip()))
+        };
+        let probes = self.saved.members.iter().filter(is_elsewhere).map(|address| async move {
+            matches!(timeout(PROBE_TIMEOUT, TcpStream::connect(address)).await, Ok(Ok(_))).then_some(address)
+        });
+        let running: Vec<&String> = futures_util::future::join_all(probes).await.into_iter().flatten().collect();
+        let own = self.control.advertise.as_ref();
+        if let Some(own) = own.filter(|own| running.contains(own) && **own != machine.advertised()) {
+            anyhow::bail!("nothing was written: the machine that made this backup still runs, at {own}. Switch it off");
+        }
+        if running.iter().any(|address| Some(*address) != own) {
+            machine.bootstraps = false;
+            machine.shards = None;
+            machine.peers = self.saved.members.iter().filter(|address| Some(*address) != own).cloned().collect();
+        }
+        Ok(())
+    }
+
+    /// Writes the files, and fits the configurations to this machine's address and peers. A second run writes only those
+    /// that are missing. Identities are left out, because they may have expired or been stolen. Setup issues new ones.
+    pub(super) fn unpack(&self, machine: &Machine, dry_run: bool) -> anyhow::Result<Vec<(String, FileOutcome)>> {
+        let identities = identities(machine);
+        let is_made_anew = |path: &str| {
+            let stem = path.strip_suffix(".crt").or(path.strip_suffix(".key"));
+            path == CONTEXTS || stem.is_some_and(|stem| identities.iter().any(|identity| identity == stem))
+        };
+        let is_first_run = !Path::new(CONFIG).exists();
+        let mut missing = Vec::new();
+        let mut outcomes = Vec::new();
+        for file in self.saved.files.iter().filter(|file| !is_made_anew(&file.path)) {
+            let path = Path::new(&file.path);
+            ensure!(
+                path.is_absolute() && path.components().all(|part| part != Component::ParentDir),
+                "{:?}: no path",
+                file.path
+            );
+            let outcome = match std::fs::read(path) {
+                Ok(present) if present == file.content => FileOutcome::Kept,
+                Ok(_) if !is_first_run || file.path.starts_with(PKI) => FileOutcome::Differs,
+                _ => FileOutcome::Written,
+            };
+            ensure!(
+                outcome != FileOutcome::Differs || file.path != format!("{PKI}/ca.key"),
+                "nothing was written: this machine has another CA. Stop its services, and move /etc/sealane and /var/lib/sealane away"
+            );
+            missing.extend((outcome == FileOutcome::Written && !dry_run).then_some(file));
+            outcomes.push((file.path.clone(), outcome));
+        }
+        for file in missing {
+            let owner = (machine::id_of("/etc/passwd", &file.user), machine::id_of("/etc/group", &file.group));
+            let content = fitted(file, machine).with_context(|| format!("{} in the backup", file.path))?;
+            files::make_parent(&file.path, Path::new(&file.path))?;
+            atomic_file::write(Path::new(&file.path), &content, Access { mode: file.mode & 0o777, owner })?;
+        }
+        Ok(outcomes)
+    }
+}
+
+/// Returns the content of a saved file, with the addresses of `machine` in place of the lost one's.
+fn fitted(file: &v1::SavedFile, machine: &Machine) -> anyhow::Result<Vec<u8>> {
+    let fields = match file.path.as_str() {
+        CONFIG => vec![format!("advertise: {}\n", quoted(&machine.advertised())), machine.cluster()],
+        RELAY_CONFIG => vec![format!("controlPlane: {}\n", list(&machine.control_addresses()))],
+        _ => return Ok(file.content.to_vec()),
+    };
+    let text = sealane_yaml::text(&file.content)?.to_string();
+    Ok(fields.iter().try_fold(text, |text, field| config_edit::with_field(&text, field))?.into_bytes())
 }

@@ -30,7 +30,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// A local service: its systemd unit, and the port of its readiness endpoint.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Process {
-    unit: &'static str,
+    pub(super) unit: &'static str,
     metrics: u16,
 }
 

@@ -1,6 +1,9 @@
 //! The settings that an administrator has added to a machine's configuration, and that another
 //! machine of the cluster should have too, such as its hooks.
-use super::plan::{CONFIG, RELAY_CONFIG};
+use super::{
+    automation::CONTROL_FIELDS,
+    plan::{CONFIG, RELAY_CONFIG},
+};
 use crate::local_config;
 use anyhow::bail;
 use serde::{Deserialize, Serialize};
@@ -31,7 +34,8 @@ pub(crate) struct Fields(Map<String, Value>);
 
 impl Fields {
     fn of(mut file: Map<String, Value>) -> Self {
-        file.retain(|name, _| !OWN_FIELDS.contains(&name.as_str()));
+        let is_as_written = |name: &str, value: &Value| CONTROL_FIELDS.contains(&name) && *value == Value::Bool(true);
+        file.retain(|name, value| !OWN_FIELDS.contains(&name.as_str()) && !is_as_written(name, value));
         Self(file)
     }
 
@@ -47,11 +51,16 @@ impl Fields {
         Ok(Self(fields))
     }
 
-    /// Returns the fields as lines of a configuration file. Every JSON value is YAML.
-    pub(super) fn lines(&self) -> String {
-        let lines = self.0.iter().map(|(name, value)| format!("{name}: {value}\n"));
-        lines.collect()
+    /// Returns the fields as lines of a configuration file. The `switches` that are not among them come first, as `true`.
+    pub(super) fn lines(&self, switches: &[&str]) -> String {
+        let switches = switches.iter().filter(|name| !self.0.contains_key(**name));
+        String::from_iter(switches.map(|name| format!("{name}: true\n"))) + &lines(&self.0)
     }
+}
+
+/// Returns `fields` as the lines of a configuration file. Every JSON value is YAML.
+pub(super) fn lines(fields: &Map<String, Value>) -> String {
+    fields.iter().map(|(name, value)| format!("{name}: {value}\n")).collect()
 }
 
 /// The shared fields of both configuration files.
@@ -92,6 +101,6 @@ mod tests {
             "checks:\n  hooks:\n    - name: 'a: #b'\n      edit: true\n      timeout: 30s\nmaxMessageSize: 1000\n";
         let parse = |text: &str| sealane_yaml::parse::<Map<String, Value>>(text).unwrap();
         let file = parse(&format!("name: relay-node-1\nlisteners: {{ mx: x }}\n{added}"));
-        assert_eq!(parse(&Fields::of(file).lines()), parse(added));
+        assert_eq!(parse(&Fields::of(file).lines(&[])), parse(added));
     }
 }

@@ -2,6 +2,7 @@
 //! remaining steps.
 use super::{
     Stage,
+    automation::CRON,
     files::FileOutcome,
     plan::{CONFIG, Machine, PKI, RELAY_CONFIG},
     volume_key,
@@ -79,6 +80,12 @@ impl SetupSummary {
         if self.dry_run {
             return text;
         }
+        if !self.machine.bootstraps && self.stage == Stage::Running {
+            return format!(
+                "{text}\nThe other machines of the cluster still run, so this one has joined them. Only its files come \
+                 from the backup. sealane doctor checks the cluster."
+            );
+        }
         if self.replicas > 1 {
             return format!(
                 "{text}\nSealane runs, in a cluster with {} copies of the mail that waits. \
@@ -88,7 +95,8 @@ impl SetupSummary {
         }
         text += &match self.stage {
             Stage::Written => "\nNothing was started. The services start when the machine boots, if its image enables \
-                               them:\n  systemctl --root=DIR enable sealane-control-plane sealane-relay-node sealane-doctor.timer\n"
+                               them:\n  systemctl --root=DIR enable sealane-control-plane sealane-relay-node sealane-doctor.timer \
+                               sealane-renew.timer\n"
                 .to_owned(),
             Stage::NotStarted => not_started("sealane setup"),
             Stage::Running => "\nSealane runs, on one node with one copy of the mail that waits. \
@@ -153,6 +161,6 @@ pub(super) fn not_started(command: &str) -> String {
          sealane-control --regid sealane-control --clear-groups control-plane --config {CONFIG}\n  setpriv --reuid \
          sealane-relay --regid sealane-relay --clear-groups --inh-caps +net_bind_service \\\n    --ambient-caps \
          +net_bind_service relay-node --config {RELAY_CONFIG}\n\nThen run `{command}` again: it does the rest.\n\
-         For notices, let cron run `sealane notices run` as root every five minutes.\n"
+         For notices, let cron run `sealane notices run` as root every five minutes.\n{CRON}"
     )
 }
