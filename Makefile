@@ -18,6 +18,7 @@
 #   make test-postfix             sites in real Postfix and, imported, in Sealane, with Dovecot, milters and slapd; as root;
 #                                 TESTS=WORD runs a part of it; test-full includes one site
 #   make test-otelcol             export to a real OpenTelemetry Collector, which is built once with Go; not part of the gate
+#   make test-years               let three machines live for eleven years on a stepped clock; needs root
 #   make test-upgrade             upgrade a cluster from cluster version 18, which is built once, and roll it back; FROM=17
 #                                 or 8 starts from that version, OLD=FOLDER from built programs; not part of the gate
 #   make test-k8s                 the chart and the operator on a real API server, installed by micromamba or built with Go;
@@ -207,6 +208,11 @@ COMMIT_18 := a100e2f1
 COMMIT_17 := 7cfa5231
 COMMIT_8 := 7503a6c
 OLD_COMMIT = $(or $(COMMIT_$(or $(FROM),18)),$(error FROM is a cluster version: 18, 17 or 8))
+
+.PHONY: test-years
+test-years: packages-test
+	$(BUILD) $(LOCAL)
+	SEALANE_YEARS=11 tests/scripts/offline tests/scripts/run --test cluster --no-capture three_machines_live_for_years
 
 test-upgrade: packages-test
 	$(BUILD) $(LOCAL)

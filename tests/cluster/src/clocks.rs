@@ -21,13 +21,16 @@ const SIZE: u64 = 16;
 /// When there is no C compiler.
 pub fn prepare(layout: &Layout) -> Result<()> {
     fs::create_dir_all(layout.clock(""))?;
-    let source = layout.clock("clock.c");
-    fs::write(&source, SOURCE)?;
-    let mut compiler = Command::new("cc");
-    compiler.args(["-O2", "-shared", "-fPIC", "-o"]);
-    tools::run(compiler.arg(layout.clock_library()).arg(source))?;
+    compile(&layout.clock_library())?;
     let mut names = layout.names().into_iter();
     names.try_for_each(|name| set(&layout.clock(&name), 0))
+}
+
+/// Builds the library as the file `library`.
+pub(crate) fn compile(library: &Path) -> Result<()> {
+    let source = library.with_extension("c");
+    fs::write(&source, SOURCE)?;
+    tools::run(Command::new("cc").args(["-O2", "-shared", "-fPIC", "-o"]).arg(library).arg(source)).map(drop)
 }
 
 /// Sets the clock's offset from the real time, in seconds.

@@ -28,6 +28,7 @@ pub mod exim;
 pub mod ledger;
 pub mod links;
 pub mod load;
+pub mod machine;
 pub mod membership;
 pub mod mutants;
 pub mod nsd;

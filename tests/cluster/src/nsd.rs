@@ -31,7 +31,11 @@ impl Nsd {
     /// # Errors
     /// When nsd is not installed, or does not listen in time.
     pub async fn start(folder: &Path, zone: &str) -> Result<Self> {
-        let address = ports::free()?;
+        Self::start_at(ports::free()?, folder, zone).await
+    }
+
+    /// Like [`Self::start`], at a given address.
+    pub async fn start_at(address: SocketAddr, folder: &Path, zone: &str) -> Result<Self> {
         let ip = address.ip();
         let port = address.port();
         let here = folder.display();

@@ -57,4 +57,5 @@ mod tour;
 mod unknown_outcome;
 mod upgrade;
 mod webhooks;
+mod years;
 mod zones;

@@ -359,3 +359,28 @@ async fn both_builds_sweep_alike_and_the_upgrade_clears_the_expired_records() ->
     check_exactly_once(&cluster, &ledger).await?;
     cluster.pass()
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs an older build: make test-upgrade"]
+async fn a_site_that_is_upgraded_and_automated_on_day_360_is_alive_on_day_800() -> Result<()> {
+    let mut site = crate::years::site::Site::start(3, Some(&Build::Old.folder()?)).await?;
+    site.step_to(360).await?;
+    site.exchange_mail().await?;
+    for machine in &mut site.machines {
+        machine.programs = Build::New.folder()?;
+    }
+    site.restart()?;
+    site.until_found(0, "sealane automate").await?;
+    for machine in &site.machines {
+        wait::until("automate", TIMEOUT, || async { machine.sealane(&["automate"]) }).await?;
+    }
+    site.restart()?;
+    for day in [360, 470, 580, 690, 800] {
+        site.step_to(day).await?;
+        site.run_timers().await?;
+        site.exchange_mail().await?;
+    }
+    site.restart()?;
+    site.exchange_mail().await?;
+    site.pass()
+}

@@ -1,10 +1,8 @@
 //! From bare machines to a cluster with `sealane setup`, `node invite` and `join`, as
-//! docs/install.md says. Each machine is a network namespace with a root folder of its own, so that
-//! files, accounts and ports are the real ones.
+//! docs/install.md says.
 use std::fs;
-use std::net::{Ipv4Addr, SocketAddr};
-use std::os::unix::fs::{MetadataExt, chown, symlink};
-use std::path::{Path, PathBuf};
+use std::net::SocketAddr;
+use std::os::unix::fs::{MetadataExt, chown};
 use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,8 +11,8 @@ use anyhow::{Context, Result, ensure};
 use sealane_tests::cluster::{Cluster, Namespaces};
 use sealane_tests::ledger::Ledger;
 use sealane_tests::load::{self, ListenerKind, Load, Target};
+use sealane_tests::machine::{Machine, NO_NAME_SERVER, PROGRAMS};
 use sealane_tests::policy::{self, SERVED};
-use sealane_tests::process::{Lifetime, Running, Spec};
 use sealane_tests::sink::{Sink, SinkConfig};
 use sealane_tests::{tools, wait};
 use serde_json::Value;
@@ -22,143 +20,11 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
 const GROWTH: Duration = Duration::from_secs(120);
-/// The folder of the programs inside a machine.
-const PROGRAMS: &str = "/opt/sealane";
-/// The names and ids of the service accounts. Each has a group with the same id.
-const ACCOUNTS: [(&str, u32); 2] = [("sealane-control", 901), ("sealane-relay", 902)];
-/// Shell code that enters a machine's root folder, which shares only programs and devices with the
-/// host.
-const ENTER: &str = "root=$1 programs=$2; shift 2; mount --bind /usr \"$root/usr\" && mount --rbind /dev \"$root/dev\" \
-                     && mount -t proc proc \"$root/proc\" && mount --bind \"$programs\" \"$root/opt/sealane\" && exec \
-                     chroot \"$root\" \"$@\"";
 
-struct Machine {
-    name: String,
-    root: PathBuf,
-    namespace: PathBuf,
-    address: Ipv4Addr,
-    processes: Vec<Running>,
-}
-
-/// Copies the libraries that the control plane takes from outside `/usr` below `root`. These are
-/// conda-forge's RocksDB and what it needs, if the build links that.
-fn copy_libraries(root: &Path) -> Result<()> {
-    let listed = tools::run(Command::new("ldd").arg(tools::binary("control-plane")?))?;
-    for line in String::from_utf8(listed.stdout)?.lines() {
-        let path = line.split_once(" => /").and_then(|(_, rest)| rest.rsplit_once(" ("));
-        if let Some((path, _)) = path
-            && !path.starts_with("usr/")
-            && !path.starts_with("lib")
-        {
-            let copy = root.join(path);
-            fs::create_dir_all(copy.parent().context("a folder")?)?;
-            fs::copy(Path::new("/").join(path), copy)?;
-        }
-    }
-    Ok(())
-}
-
-impl Machine {
-    fn new(folder: &Path, name: &str, namespaces: &Namespaces) -> Result<Self> {
-        let root = folder.join(name);
-        for inside in ["usr", "dev", "proc", "etc", "tmp", "opt/sealane"] {
-            fs::create_dir_all(root.join(inside))?;
-        }
-        for link in ["bin", "sbin", "lib", "lib64"] {
-            symlink(format!("usr/{link}"), root.join(link))?;
-        }
-        copy_libraries(&root)?;
-        let accounts = ACCOUNTS.map(|(name, id)| format!("{name}:x:{id}:{id}::/:/usr/sbin/nologin\n"));
-        fs::write(root.join("etc/passwd"), format!("root:x:0:0::/:/bin/sh\n{}", accounts.concat()))?;
-        fs::write(root.join("etc/resolv.conf"), "nameserver 127.0.0.1\n")?;
-        Ok(Self {
-            address: namespaces.address(name)?,
-            namespace: namespaces.path(name)?,
-            name: name.to_owned(),
-            root,
-            processes: Vec::new(),
-        })
-    }
-
-    fn enter(&self, words: &[&str]) -> Result<Vec<String>> {
-        let before = ["--mount", "--", "sh", "-c", ENTER, "enter"];
-        let mut all: Vec<String> = before.map(str::to_owned).into();
-        all.push(self.root.display().to_string());
-        all.push(tools::folder()?.display().to_string());
-        all.extend(words.iter().map(|word| (*word).to_owned()));
-        Ok(all)
-    }
-
-    /// Returns a command that runs its arguments in this machine's network namespace.
-    fn network(&self) -> Command {
-        let mut command = Command::new("nsenter");
-        command.arg(format!("--net={}", self.namespace.display()));
-        command.arg("--");
-        command
-    }
-
-    /// Runs `sealane` on this machine, and returns its JSON output.
-    fn sealane(&self, words: &[&str]) -> Result<Value> {
-        let program = format!("{PROGRAMS}/sealane");
-        let inside = self.enter(&[&[program.as_str(), "-o", "json"], words].concat())?;
-        let output = tools::run(self.network().arg("unshare").args(inside))?;
-        serde_json::from_slice(&output.stdout)
-            .with_context(|| format!("{words:?}: {}", String::from_utf8_lossy(&output.stdout)))
-    }
-
-    /// Starts both processes under their service accounts, as their systemd units would.
-    fn start(&mut self) -> Result<()> {
-        let bind = "+net_bind_service";
-        for ((account, id), program) in ACCOUNTS.into_iter().zip(["control-plane", "relay-node"]) {
-            let id = id.to_string();
-            let program_path = format!("{PROGRAMS}/{program}");
-            let config = format!("/etc/sealane/{program}.yaml");
-            let mut words = vec!["setpriv", "--reuid", &id, "--regid", &id, "--clear-groups"];
-            // Changing the user clears the parent-death signal, so set it again.
-            words.extend(["--pdeathsig", "KILL"]);
-            if account == "sealane-relay" {
-                words.extend(["--inh-caps", bind, "--ambient-caps", bind]);
-            }
-            words.extend([program_path.as_str(), "--config", &config]);
-            let spec = Spec {
-                name: format!("{program} of {}", self.name),
-                program: "unshare".into(),
-                args: self.enter(&words)?,
-                namespace: Some(self.namespace.clone()),
-                environment: Vec::new(),
-                folder: self.root.clone(),
-                log: self.root.join(format!("{program}.log")),
-            };
-            let child = spec.spawn(Lifetime::WithParent)?;
-            self.processes.push(Running::new(child));
-        }
-        Ok(())
-    }
-
-    fn target(&self, port: u16, kind: ListenerKind) -> Target {
-        let address = SocketAddr::from((self.address, port));
-        Target { address, kind }
-    }
-
-    /// Returns the state of each file in the output of `sealane setup`.
-    fn states(reply: &Value) -> Vec<&str> {
-        let files = reply["files"].as_array().into_iter().flatten();
-        files.filter_map(|file| file["state"].as_str()).collect()
-    }
-}
-
-/// Invites `machine` and lets it join the cluster.
-fn join(first: &Machine, machine: &mut Machine, number: &str) -> Result<()> {
-    let address = machine.address.to_string();
-    let invited = first.sealane(&["node", "invite", number, "--address", &address, "--out", "/invitation"])?;
-    ensure!(invited["wantedCopies"] == 3, "{invited}");
-    fs::rename(first.root.join("invitation"), machine.root.join("invitation"))?;
-    let written = machine.sealane(&["join", "/invitation"])?;
-    ensure!(written["running"] == false, "{written}");
-    machine.start()?;
-    let joined = machine.sealane(&["join", "/invitation"])?;
-    ensure!(joined["running"] == true, "{joined}");
-    Ok(())
+/// Returns the state of each file in the output of `sealane setup`.
+fn states(reply: &Value) -> Vec<&str> {
+    let files = reply["files"].as_array().into_iter().flatten();
+    files.filter_map(|file| file["state"].as_str()).collect()
 }
 
 async fn accepted(target: Target, user: &str, password: &str, sender: &str) -> Result<()> {
@@ -208,13 +74,11 @@ async fn setup_creates_a_relay_and_invitations_grow_it_to_three_replicas() -> Re
     let data = one.root.join("var/lib/sealane");
     fs::create_dir_all(&data)?;
     chown(&data, Some(901), Some(901))?;
-    let relay = one.root.join("etc/sealane/relay-node.yaml");
-    let no_name_server = "sessions: { senderDomains: false }\nchecks: { senders: false }\n";
-    fs::write(&relay, fs::read_to_string(&relay)? + no_name_server)?;
+    one.append("relay-node.yaml", NO_NAME_SERVER)?;
     one.start()?;
     let reply = one.sealane(&settings)?;
     ensure!(reply["running"] == true, "{reply}");
-    let states = Machine::states(&reply);
+    let states = states(&reply);
     ensure!(!states.is_empty() && states.iter().all(|state| state.starts_with("kept")), "{reply}");
 
     stage("one machine");
@@ -241,10 +105,10 @@ async fn setup_creates_a_relay_and_invitations_grow_it_to_three_replicas() -> Re
     let ledger = Arc::new(Ledger::default());
     let mx = vec![one.target(25, ListenerKind::Mx)];
     let running = load::start(Load::new(mx, 4).pause(Duration::from_millis(40)), &ledger);
-    join(&one, &mut two, "2")?;
+    two.join(&one, "2")?;
     let status = one.sealane(&["cluster", "status"])?;
     ensure!(status["shortage"] == "3 copies wanted, 2 nodes", "{status}");
-    join(&one, &mut three, "3")?;
+    three.join(&one, "3")?;
     wait::until("three copies of everything", GROWTH, || async {
         let status = one.sealane(&["cluster", "status"])?;
         let groups = status["groups"].as_array().context("groups")?;
@@ -269,17 +133,9 @@ async fn setup_creates_a_relay_and_invitations_grow_it_to_three_replicas() -> Re
     .await
 }
 
-/// Runs `sealane setup` with `more` arguments on a bare machine, which has no systemd, and starts it.
 fn set_up(machine: &mut Machine, more: &[&str]) -> Result<Value> {
-    let address = machine.address.to_string();
-    let setup = ["setup", "--hostname", "mx.served.example", "--programs", PROGRAMS];
-    let setup = [&setup[..], &["--address", &address], more].concat();
-    machine.sealane(&setup)?;
-    let relay = machine.root.join("etc/sealane/relay-node.yaml");
-    let no_name_server = "sessions: { senderDomains: false }\nchecks: { senders: false }\n";
-    fs::write(&relay, fs::read_to_string(&relay)? + no_name_server)?;
-    machine.start()?;
-    machine.sealane(&setup)
+    let more = [&["--hostname", "mx.served.example"], more].concat();
+    machine.set_up(&more, |machine| machine.append("relay-node.yaml", NO_NAME_SERVER))
 }
 
 #[tokio::test(flavor = "multi_thread")]
