@@ -195,11 +195,10 @@ def prove_the_opening(clinic):
 
 
 def back_up_and_restore(clinic):
-    clinic.run("backup rotate")
-    assert "/etc/cron.daily/sealane" in clinic.server.shell("run-parts --test /etc/cron.daily")
+    clinic.run("--backup")
     copy = clinic.new_folder("copy")
     shutil.copytree(clinic.server.path("/backups"), copy / "backups")
-    passphrase = clinic.server.path("passphrase").read_text()
+    passphrase = clinic.server.path("/etc/sealane/backup.passphrase").read_text()
 
     package = clinic.replace_server()
     clinic.server.shell("\n".join(clinic.page.block("apt-get install", package).splitlines()[:2]))
@@ -208,7 +207,7 @@ def back_up_and_restore(clinic):
     output = clinic.run("--restore")
     assert "held by an operator" in output and "self-signed." not in output
     clinic.run("--recovered")
-    clinic.server.shell("cat" + clinic.page.block("backup rotate").partition("\ncat")[2])
+    clinic.server.shell("systemctl is-active sealane-{backup,renew}.timer && systemctl start sealane-backup sealane-renew")
     clinic.server.wait_until_ready()
 
 
@@ -229,7 +228,6 @@ def test_the_clinic_recipe_works_as_written(clinic):
     prove_the_opening(clinic)
 
     assert "printers/inside" in clinic.run("queue summary")
-    clinic.run("pki issue")
     clinic.server.shell("systemctl restart sealane-control-plane sealane-relay-node")
     clinic.server.wait_until_healthy()
     report = clinic.run("sealane doctor")

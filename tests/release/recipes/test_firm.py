@@ -266,6 +266,7 @@ def go_back_to_postfix(firm):
 def replace_the_server(firm):
     """Replaces the first machine with one that has the backups, no Postfix, and no running Dovecot."""
     folder = firm.new_folder("copy")
+    firm.server.shell("cp /etc/sealane/backup.passphrase passphrase")
     firm.server.shell("tar -cf copy.tar -C / backups root/{passphrase,.ssh} etc/ssl/cas.crt")
     firm.server.shell("tar -cf own.tar -C / etc/{dovecot,ssl/mail.crt,ssl/private/mail.key} var/vmail")
     files = [shutil.copy(firm.server.path(name), folder) for name in ("copy.tar", "own.tar")]
@@ -275,7 +276,7 @@ def replace_the_server(firm):
     for file in files:
         shutil.copy(file, firm.server.path("."))
     firm.server.shell("systemctl stop postfix@- dovecot && dpkg --purge --force-depends postfix && tar -xf copy.tar -C /")
-    firm.run("openssl enc -d", firm.package)
+    firm.run("cron nftables", firm.package)
 
 
 def restore_dovecot(firm):
@@ -288,14 +289,13 @@ def back_up_and_restore(firm):
     firm.partner_is_up.close()
     assert firm.submit("Queued before the backup") == 250
     wait.until("the deferral", lambda: firm.server.json("message list --state deferred")["messages"])
-    firm.run("backup rotate")
-    assert "/etc/cron.daily/sealane" in firm.server.shell("run-parts --test /etc/cron.daily")
+    firm.run("--backup")
     go_back_to_postfix(firm)
     replace_the_server(firm)
 
     restore_dovecot(firm)
     firm.start_partner()
-    assert "held by an operator" in firm.run("--restore")
+    assert "held by an operator" in firm.run("not checked yet")
     firm.run("--recovered")
     firm.assert_arrives_signed("Queued before the backup")
     assert_the_first_machine_works(firm, "restored")
@@ -324,7 +324,7 @@ def grow(firm):
     assert not is_open(MAIL, 24)
     firm.run("node invite", firm.package)
     wait.until("three replicas", lambda: "3 replicas" in server.shell("sealane doctor --no-dns", check=False))
-    server.shell("/etc/cron.daily/sealane")
+    server.shell("systemctl start sealane-backup")
     firm.internet.publish(firm.page.block("MX  10 mx2"))
     for other in others:
         firm.wait_for_mail_service(other.address)
@@ -355,7 +355,7 @@ def the_first_machine_is_lost(firm):
     for address in (MX2, MX3):
         firm.wait_for_mail_service(address)
         assert firm.send_in(ANN, f"Kept by {address}", to=address) == 250
-    assert "cluster with 3 copies" in firm.run("enable --now nftables")
+    assert "has joined them" in firm.run("enable --now nftables")
     restore_dovecot(firm)
     assert not is_open(MAIL, 24)
     firm.run("queue retry")
@@ -365,14 +365,11 @@ def the_first_machine_is_lost(firm):
 
 
 def renew_the_identities(firm, others):
+    """Runs the timers' units, after the first relay has got an identity that has expired."""
     machines = [firm.server, *others]
-
-    def certificates():
-        return {path.read_text() for each in machines for path in each.path("/etc/sealane").glob("*-[123].crt")}
-
-    old = certificates()
-    firm.run("pki issue")
-    assert len(certificates() - old) == 6
+    firm.server.shell("cd /etc/sealane && sealane pki issue --dir pki --force --role relay --name relay-node-1 --out . --days 0")
+    for each in machines:
+        each.shell("systemctl is-active sealane-renew.timer && systemctl start sealane-renew")
     for each in machines:
         each.shell("systemctl restart sealane-control-plane sealane-relay-node")
     firm.wait_until_healthy()
