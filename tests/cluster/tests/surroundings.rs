@@ -1,6 +1,7 @@
 //! What changes around a running cluster: ports, the system's CAs, an issuer's keys and a provider's refresh token.
 
 use std::fs;
+use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -27,10 +28,14 @@ const RELAY: &str = "relay-node-1";
 const NODE: &str = "control-plane-1";
 
 /// Starts an HTTPS server that maps the body of each request to JSON, and returns its URL.
-async fn web_server(authority: &Authority, respond: impl Fn(&str) -> Value + Send + Sync + 'static) -> Result<String> {
-    let listener = TcpListener::bind("127.0.0.1:0").await?;
+pub(super) async fn web_server(
+    address: Ipv4Addr,
+    authority: &Authority,
+    respond: impl Fn(&str) -> Value + Send + Sync + 'static,
+) -> Result<String> {
+    let listener = TcpListener::bind((address, 0)).await?;
     let url = format!("https://{}/", listener.local_addr()?);
-    let acceptor = TlsAcceptor::from(authority.server(&["127.0.0.1"]).config);
+    let acceptor = TlsAcceptor::from(authority.server(&[&address.to_string()]).config);
     tokio::spawn(async move {
         while let Ok((tcp, _)) = listener.accept().await {
             let exchange = async {
@@ -110,7 +115,7 @@ async fn an_issuer_with_a_new_ca_of_the_system_rotates_its_keys_and_then_fails()
         served.1 += 1;
         served.0.clone()
     };
-    let url = web_server(&authority, respond).await?;
+    let url = web_server(Ipv4Addr::LOCALHOST, &authority, respond).await?;
     let login = json!({ "issuers": [{ "issuer": "id", "audience": "mail", "keys": url, "algorithms": ["EdDSA"] }] });
     let lines = format!("login: {login}\nsystemRoots: true\n");
     let builder = Cluster::builder().control_planes(1).relays(1).settings(|all| all.relay_lines = lines);
@@ -162,7 +167,7 @@ async fn a_refresh_token_that_works_once_serves_all_relays_and_outlives_restarts
         json!({ "access_token": "good".repeat(500), "expires_in": 0, "refresh_token": *valid })
     };
     let authority = Authority::new();
-    let url = web_server(&authority, respond).await?;
+    let url = web_server(Ipv4Addr::LOCALHOST, &authority, respond).await?;
     let script = Script::good(StartTls::Good(authority.server(&["127.0.0.1"])));
     let host = FakeServer::start(Script { secure: &["AUTH XOAUTH2"], login: Some(("app", "good")), ..script }).await;
     let ca = tempfile::NamedTempFile::new()?;
