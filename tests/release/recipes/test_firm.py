@@ -276,7 +276,7 @@ def replace_the_server(firm):
     for file in files:
         shutil.copy(file, firm.server.path("."))
     firm.server.shell("systemctl stop postfix@- dovecot && dpkg --purge --force-depends postfix && tar -xf copy.tar -C /")
-    firm.run("cron nftables", firm.package)
+    firm.run("sealane-sendmail_*.deb ca-certificates", firm.package)
 
 
 def restore_dovecot(firm):

@@ -15,7 +15,8 @@ pub(super) fn check(observations: &v1::Observations, first_expiry_ms: Option<u64
         by_identity.entry(renewal.present.as_ref().map_or("", |present| &present.identity)).or_default().push(renewal);
     }
     let silent = observations.authority().filter(|authority| now_ms.saturating_sub(authority.at_ms) > TIMEOUT_MS);
-    let mut all = Vec::from_iter(silent.map(|authority| lost_authority(authority, first_expiry_ms)));
+    let mut all =
+        Vec::from_iter(silent.map(|authority| lost_authority(authority, first_expiry_ms.filter(|at| *at > now_ms))));
     for (identity, renewals) in by_identity {
         let identity = printable(identity);
         let is_late =

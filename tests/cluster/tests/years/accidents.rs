@@ -37,6 +37,8 @@ async fn the_only_machine_outlasts_a_long_pause_a_wrong_clock_a_new_address_and_
         site.step_to(day).await?;
         site.exchange_mail().await?;
     }
+    // A connection that is kept open would outlive its address.
+    site.restart()?;
     site.step_to(4100).await?;
 
     let machine = &mut site.machines[0];
@@ -83,6 +85,8 @@ async fn a_lost_ca_a_copied_key_and_an_expired_machine_are_named_and_mended() ->
     fs::remove_dir_all(etc(&site.spare))?;
     copy(&etc(&site.machines[1]), &etc(&site.spare))?;
     fs::remove_file(etc(&site.spare).join("relay-node-2.key.next"))?;
+    let relay = etc(&site.spare).join("relay-node.yaml");
+    fs::write(&relay, fs::read_to_string(&relay)?.replace("127.0.0.1", &site.machines[1].address.to_string()))?;
     site.spare.sealane(&["pki", "renew"])?;
     site.until_found(0, "renewal of relay/relay-node-2 two keys").await?;
     site.machines[0].sealane(&["pki", "revoke", "relay-node-2"])?;

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use sealane_tests::cluster::Namespaces;
 use sealane_tests::load::{self, ListenerKind};
 use sealane_tests::machine::{Machine, PROGRAMS};
@@ -16,7 +16,7 @@ use tempfile::TempDir;
 
 use super::world::World;
 
-pub(super) const TIMEOUT: Duration = Duration::from_secs(150);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(90);
 
 pub(crate) struct Site {
     pub(crate) machines: Vec<Machine>,
@@ -86,7 +86,7 @@ impl Site {
             doctor.args(["--control", "127.0.0.1:7000"]).args(identity.split(' '));
         }
         let report: Value = serde_json::from_slice(&doctor.output()?.stdout)?;
-        let all = report["findings"].as_array().into_iter().flatten().filter(|finding| finding["level"] != "ok");
+        let all = report["checks"].as_array().context("checks")?.iter().filter(|finding| finding["level"] != "ok");
         Ok(all
             .map(|f| ["level", "subject", "text", "help"].map(|field| f[field].as_str().unwrap_or("")).join(" "))
             .collect())
@@ -144,7 +144,9 @@ impl Site {
         wait::until("the new time", TIMEOUT, || async {
             let found = self.findings(running)?;
             ensure!(
-                !found.iter().any(|finding| finding.contains("clock") || finding.contains("fail cluster")),
+                !found.iter().any(|finding| ["warn time", "warn clock", "fail clock", "fail cluster"]
+                    .iter()
+                    .any(|start| finding.starts_with(start))),
                 "{found:#?}"
             );
             Ok(())

@@ -80,7 +80,7 @@ impl World {
                 return json!({ "error": "invalid_grant" });
             }
             valid.push('x');
-            json!({ "access_token": "good", "expires_in": 0, "refresh_token": *valid })
+            json!({ "access_token": "good".repeat(500), "expires_in": 0, "refresh_token": *valid })
         };
         let token_key = Arc::new(Mutex::new(KeyPair::generate_for(&rcgen::PKCS_ED25519)?));
         let published = token_key.clone();
@@ -122,7 +122,7 @@ impl World {
     /// Returns the policy. An older build can use neither the system's CAs nor the tokens.
     pub(super) fn policy(&self, is_older: bool) -> String {
         let level = if is_older { "encrypt" } else { "secure" };
-        let mailboxes = format!("route: {MAILBOXES}:{}\ntls: {{ level: {level} }}", self.mailboxes.address.port());
+        let mailboxes = format!("route: {MAILBOXES}:{}", self.mailboxes.address.port());
         let oauth = json!({ "tokenUrl": self.token_url, "clientId": "id", "refreshToken": "secret" });
         let login = json!({ "username": "app", "oauth": oauth });
         let route = json!({ "host": "smtp.provider.example", "port": self.smart_host.address.port(), "login": login });
@@ -131,7 +131,7 @@ impl World {
         format!(
             "kind: Domain\nname: {SERVED}\nrecipients: any\n{mailboxes}\n---\nkind: Destination\nname: remote.example\n\
              {outgoing}\n---\nkind: Submitter\nname: app\n{login}\nsenders: ['@{SERVED}']\n---\n\
-             kind: Destination\nname: '*'\nretry: {{ delays: [1s], tlsLifetime: 20s }}\n"
+             kind: Destination\nname: '*'\nretry: {{ delays: [1s], tlsLifetime: 20s }}\ntls: {{ level: {level} }}\n"
         )
     }
 
