@@ -92,7 +92,7 @@ fn update_configurations(files: &Files) -> anyhow::Result<Vec<&'static str>> {
                 text = config_edit::with_field(&text, &format!("{field}: true\n"))?;
             }
             match path {
-                RELAY_CONFIG | CONTEXTS => Ok(by_loopback(text)),
+                RELAY_CONFIG | CONSOLE_CONFIG | CONTEXTS => Ok(by_loopback(text)),
                 sealane_sendmail::CONFIG_PATH if files.exists(RELAY_CONFIG) => with_cluster_ca(text, present),
                 _ => Ok(text),
             }
@@ -139,9 +139,7 @@ pub(crate) async fn run(args: AutomateArgs, output: Output) -> anyhow::Result<()
     // This comes before the restart, which an expired identity would not survive.
     let renewals = if site.acts() { renewal::renew().await? } else { renewal::Report::default() };
     let has_notices = if site.acts() && has_ca { notices::apply(&[]).await } else { Ok(()) };
-    if is_started && !changed.is_empty() {
-        restart(&files).await?;
-    }
+    let restarted = if is_started && !changed.is_empty() { restart(&files).await } else { Ok(()) };
     let mut text = files_text(&outcomes, false) + &renewals.text();
     text += if is_started { "\nThe timers run. " } else { "\nRestart the services. " };
     text += if has_ca {
@@ -155,8 +153,7 @@ pub(crate) async fn run(args: AutomateArgs, output: Output) -> anyhow::Result<()
     }
     text += &args.backup.advice();
     print(output, &json!({ "files": files_json(&outcomes, false), "running": is_started }), || text);
-    renewals.finish()?;
-    has_notices?;
+    renewals.finish().and(restarted).and(has_notices)?;
     if site.acts() { args.backup.run_first() } else { Ok(()) }
 }
 

@@ -2,7 +2,7 @@
 use super::{
     acme::AcmeSettings,
     files::Target,
-    full_name, notices,
+    full_name, machine, notices,
     plan::{self, CONFIG, CONTEXTS, PKI, PORT, RELAY_CONFIG},
     public_pair,
     shared_settings::SharedSettings,
@@ -267,6 +267,11 @@ pub(crate) async fn run(args: InviteArgs, connection: &Connection, output: Outpu
              Add them there before it gets mail, or invite it with --with-settings",
             settings.names().join(", ")
         );
+    }
+    if let [only] = invitation.control.as_slice()
+        && only.parse().is_ok_and(|only: SocketAddr| !machine::addresses().contains(&only.ip()))
+    {
+        eprintln!("warning: the new machine will look for the cluster at {only}, which is no address of this machine");
     }
     let peer = args.address.map(|a| SocketAddr::from((a, PORT)).to_string());
     let mut missing = Vec::new();
