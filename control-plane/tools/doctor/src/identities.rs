@@ -40,7 +40,7 @@ pub(super) fn first_expiry_ms(view: &ClusterView, relays: &[v1::RelayReport]) ->
 fn finding(name: &str, expires_ms: u64, now_ms: u64) -> Option<Finding> {
     let subject = format!("identity of {name}");
     let at = date(expires_ms);
-    let help = "on a machine from sealane setup or join, run sealane automate. Otherwise issue a new one with \
+    let help = "on a machine from sealane setup or join, run sealane pki renew, which says what to do. Otherwise issue a new one with \
                 sealane pki issue --force, and put it on that machine. The process loads it without a restart";
     let Some(left_ms) = expires_ms.checked_sub(now_ms) else {
         let text = format!("its certificate or CA expired at {at}, so it can open no new connection");

@@ -81,10 +81,6 @@ impl Site {
     pub(crate) fn findings(&self, machine: usize) -> Result<Vec<String>> {
         let program = format!("{PROGRAMS}/sealane");
         let mut doctor = self.machines[machine].command(&[&program, "doctor", "--no-dns"]);
-        if !self.machines[machine].root.join("etc/sealane/contexts.yaml").exists() {
-            let identity = "--cert /etc/sealane/doctor.crt --key /etc/sealane/doctor.key --ca /etc/sealane/ca.crt";
-            doctor.args(["--control", "127.0.0.1:7000"]).args(identity.split(' '));
-        }
         let report: Value = serde_json::from_slice(&doctor.output()?.stdout)?;
         let all = report["checks"].as_array().context("checks")?.iter().filter(|finding| finding["level"] != "ok");
         Ok(all

@@ -65,6 +65,12 @@ pub(super) struct Examination {
 
 pub(crate) async fn run(args: &DoctorArgs, connection: &Connection, output: Output) -> anyhow::Result<()> {
     let mut all = Report::new(output);
+    // A machine that has joined has no context.
+    let connection = if connection.cert.is_none() && connection.tunnel.is_none() && setup::notices::is_installed() {
+        &super::notices::with_defaults(connection, &args.checks.control_plane, &args.checks.relay_node)
+    } else {
+        connection
+    };
     Box::pin(examine(&args.checks, connection, &mut all)).await;
     all.finish(if args.strict { Severity::Warn } else { Severity::Fail })
 }

@@ -86,7 +86,7 @@ pub(crate) async fn run(command: NoticesCommand, connection: &Connection, output
 
 /// Completes `given` with the timer's identity and with the nodes that this machine's configurations name, because a
 /// machine that has joined has no context.
-fn with_defaults(given: &Connection, control_plane: &Path, relay_node: &Path) -> Connection {
+pub(super) fn with_defaults(given: &Connection, control_plane: &Path, relay_node: &Path) -> Connection {
     let mut connection = given.clone();
     if connection.cert.is_none() && setup::notices::is_installed() {
         setup::notices::use_identity(&mut connection);

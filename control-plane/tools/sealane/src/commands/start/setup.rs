@@ -461,9 +461,9 @@ pub(crate) async fn run(args: SetupArgs, connection: &Connection, output: Output
     } else {
         sendmail::advice(has_sendmail)
     };
-    let backups = if site.dry_run { String::new() } else { args.backup.advice() };
-    print(output, &summary.json(), || summary.text() + advice + "\n" + &backups);
-    if stage == Stage::Running { args.backup.run_first() } else { Ok(()) }
+    let on_backups = if site.dry_run { String::new() } else { args.backup.advice() };
+    print(output, &summary.json(), || summary.text() + advice + "\n" + &on_backups);
+    if stage == Stage::Running && (args.backup.is_given() || saved.is_some()) { backups::run_first() } else { Ok(()) }
 }
 
 /// Returns the records to publish for the `domains` of a policy.

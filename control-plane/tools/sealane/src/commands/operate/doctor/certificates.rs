@@ -34,7 +34,11 @@ fn check_validity(subject: &str, info: &x509::CertificateInfo, now: i64, renew: 
 /// Checks the mutual-TLS identity with which a process authenticates to the cluster.
 pub(super) fn identity(process: &str, files: &IdentityConfig) -> Vec<Finding> {
     let subject = format!("identity of {process}");
-    let renew = "sealane pki issue --force issues a new one. The process loads it without a restart";
+    let renew = if crate::commands::start::setup::automation::is_on() {
+        "run sealane pki renew, which says why the timer has not renewed it"
+    } else {
+        "sealane pki issue --force issues a new one. The process loads it without a restart"
+    };
     let evaluated = || {
         let workload = Identity::load(files)?.workload().clone();
         let chain = PemFile::read(&files.certificate)?.certificates()?;

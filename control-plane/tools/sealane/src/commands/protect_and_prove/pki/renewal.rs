@@ -70,7 +70,10 @@ impl Report {
     /// Prints the failures, and fails if there are any.
     pub(crate) fn finish(&self) -> anyhow::Result<()> {
         self.failures.iter().for_each(|failure| eprintln!("sealane: {failure:#}"));
-        ensure!(self.failures.is_empty(), "not everything is renewed. The timer tries again");
+        ensure!(
+            self.failures.is_empty(),
+            "not everything is renewed. The timer tries again, and docs/renewal.md says what else to do"
+        );
         Ok(())
     }
 }
@@ -209,7 +212,7 @@ async fn with_ca(machine: &Machine, pairs: &[KeyPairFiles], report: &mut Report)
     if state.is_err() {
         let before = report.renewed.len();
         for pair in pairs {
-            report.note(format!("{pair}, with its key"), authority::extend(&ca, pair, now_ms()));
+            report.note(format!("{pair} (the same key, for the time being)"), authority::extend(&ca, pair, now_ms()));
         }
         for _ in 0..RELOAD_ATTEMPTS {
             if state.is_ok() || report.renewed.len() == before {

@@ -6,7 +6,7 @@ use super::{
     config_edit,
     files::{FileOutcome, FileSet, Files, Target},
     notices,
-    plan::{self, CA, CONFIG, CONTEXTS, LOOPBACK, PKI, PORT, RELAY_CONFIG, quoted},
+    plan::{self, CA, CONFIG, CONTEXTS, LOOPBACK, PKI, PORT, RELAY_CONFIG, list, quoted},
     sendmail, services,
     summary::{files_json, files_text},
 };
@@ -16,10 +16,13 @@ use crate::{
     local_config::{self, ControlPlaneConfig},
     output::print,
 };
-use anyhow::ensure;
+use anyhow::{Context, ensure};
 use clap::Args;
 use serde_json::{Map, Value, json};
-use std::path::{Path, PathBuf};
+use std::{
+    path::{Path, PathBuf},
+    process::Command,
+};
 
 /// The file without which the timer renews nothing.
 const SWITCH: &str = "/etc/sealane/automatic-renewal";
@@ -75,10 +78,8 @@ fn update_configurations(files: &Files) -> anyhow::Result<Vec<&'static str>> {
     let listens_everywhere =
         |node: &ControlPlaneConfig| node.listen.is_some_and(|a| a.ip().is_unspecified() && a.port() == PORT);
     let own_address = control.filter(listens_everywhere).and_then(|node| node.advertise);
-    let by_loopback = |text: String| match &own_address {
-        Some(address) => text.replace(&quoted(address), &quoted(LOOPBACK)),
-        None => text,
-    };
+    let by_loopback =
+        |address: &str| if Some(address) == own_address.as_deref() { LOOPBACK } else { address }.to_owned();
     let mut changed = Vec::new();
     for (path, fields) in [
         (CONFIG, CONTROL_FIELDS),
@@ -92,7 +93,19 @@ fn update_configurations(files: &Files) -> anyhow::Result<Vec<&'static str>> {
                 text = config_edit::with_field(&text, &format!("{field}: true\n"))?;
             }
             match path {
-                RELAY_CONFIG | CONSOLE_CONFIG | CONTEXTS => Ok(by_loopback(text)),
+                RELAY_CONFIG | CONSOLE_CONFIG => {
+                    let old = present.get("controlPlane").and_then(Value::as_array).into_iter().flatten();
+                    let old = Vec::from_iter(old.filter_map(Value::as_str));
+                    let new = Vec::from_iter(old.iter().copied().map(by_loopback));
+                    if new == old {
+                        Ok(text)
+                    } else {
+                        config_edit::with_field(&text, &format!("controlPlane: {}\n", list(&new)))
+                    }
+                }
+                CONTEXTS => {
+                    Ok(own_address.iter().fold(text, |text, own| text.replace(&quoted(own), &quoted(LOOPBACK))))
+                }
                 sealane_sendmail::CONFIG_PATH if files.exists(RELAY_CONFIG) => with_cluster_ca(text, present),
                 _ => Ok(text),
             }
@@ -128,18 +141,26 @@ pub(crate) async fn run(args: AutomateArgs, output: Output) -> anyhow::Result<()
     parts.extend(notices::units(&site, None)?);
     parts.extend(args.backup.files(&site, None)?);
     files.refuse_foreign(&parts)?;
+    let is_started = site.acts() && services::has_systemd();
+    let nodes = [(CONFIG, services::CONTROL), (RELAY_CONFIG, services::RELAY)].into_iter();
+    let nodes = Vec::from_iter(nodes.filter_map(|(config, node)| (is_started && files.exists(config)).then_some(node)));
+    nodes.iter().try_for_each(|node| check_version(node.unit))?;
     let changed = update_configurations(&files)?;
     let mut outcomes = files.write(parts, false)?;
     outcomes.extend(changed.iter().map(|path| ((*path).to_owned(), FileOutcome::Written)));
 
-    let is_started = site.acts() && services::has_systemd();
     if is_started {
         services::start(&timers())?;
     }
-    // This comes before the restart, which an expired identity would not survive.
+    if is_started && !changed.is_empty() {
+        restart(&nodes, &files)?;
+        // A node with an expired identity becomes ready only after the renewal.
+        drop(until_ready(&nodes).await);
+    }
     let renewals = if site.acts() { renewal::renew().await? } else { renewal::Report::default() };
     let has_notices = if site.acts() && has_ca { notices::apply(&[]).await } else { Ok(()) };
-    let restarted = if is_started && !changed.is_empty() { restart(&files).await } else { Ok(()) };
+    // The next machine may follow as soon as this command ends.
+    let is_ready = until_ready(&nodes).await;
     let mut text = files_text(&outcomes, false) + &renewals.text();
     text += if is_started { "\nThe timers run. " } else { "\nRestart the services. " };
     text += if has_ca {
@@ -153,20 +174,37 @@ pub(crate) async fn run(args: AutomateArgs, output: Output) -> anyhow::Result<()
     }
     text += &args.backup.advice();
     print(output, &json!({ "files": files_json(&outcomes, false), "running": is_started }), || text);
-    renewals.finish().and(restarted).and(has_notices)?;
-    if site.acts() { args.backup.run_first() } else { Ok(()) }
+    renewals.finish().and(is_ready).and(has_notices)?;
+    if site.acts() && args.backup.is_given() { backups::run_first() } else { Ok(()) }
 }
 
-/// Restarts the services that run, and waits for the nodes, so that the next machine may follow at once.
-async fn restart(files: &Files) -> anyhow::Result<()> {
-    for (config, process) in [(CONFIG, services::CONTROL), (RELAY_CONFIG, services::RELAY)] {
-        if files.exists(config) {
-            services::run("systemctl", &["restart", process.unit])?;
-            services::until_ready(process, RELAY_READY_TIMEOUT).await?;
-        }
-    }
+/// Fails if `unit` starts the program of another release, which would refuse the new fields.
+fn check_version(unit: &str) -> anyhow::Result<()> {
+    let output =
+        |command: &mut Command| command.output().map(|done| String::from_utf8_lossy(&done.stdout).into_owned());
+    let start = output(Command::new("systemctl").args(["show", "--property=ExecStart", "--value", unit]))?;
+    let program = start.split_once("path=").and_then(|(_, rest)| rest.split(" ;").next());
+    let program = program.with_context(|| format!("nothing was changed: systemd has no unit {unit}"))?;
+    let own = env!("CARGO_PKG_VERSION");
+    let is_current = output(Command::new(program).arg("--version")).is_ok_and(|version| version.contains(own));
+    ensure!(
+        is_current,
+        "nothing was changed: {unit} starts {program}, which is not of release {own}. Upgrade that first"
+    );
+    Ok(())
+}
+
+fn restart(nodes: &[services::Process], files: &Files) -> anyhow::Result<()> {
+    nodes.iter().try_for_each(|node| services::run("systemctl", &["restart", node.unit]))?;
     if files.exists(CONSOLE_CONFIG) {
         services::run("systemctl", &["try-restart", "sealane-console"])?;
     }
     sendmail::restart()
+}
+
+async fn until_ready(nodes: &[services::Process]) -> anyhow::Result<()> {
+    for node in nodes {
+        services::until_ready(*node, RELAY_READY_TIMEOUT).await?;
+    }
+    Ok(())
 }

@@ -146,8 +146,9 @@ impl<'a> SavedMachine<'a> {
                 "{:?}: no path",
                 file.path
             );
+            let content = fitted(file, machine).with_context(|| format!("{} in the backup", file.path))?;
             let outcome = match std::fs::read(path) {
-                Ok(present) if present == file.content => FileOutcome::Kept,
+                Ok(present) if present == content => FileOutcome::Kept,
                 Ok(_) if !is_first_run || file.path.starts_with(PKI) => FileOutcome::Differs,
                 _ => FileOutcome::Written,
             };
@@ -155,12 +156,11 @@ impl<'a> SavedMachine<'a> {
                 outcome != FileOutcome::Differs || file.path != format!("{PKI}/ca.key"),
                 "nothing was written: this machine has another CA. Stop its services, and move /etc/sealane and /var/lib/sealane away"
             );
-            missing.extend((outcome == FileOutcome::Written && !dry_run).then_some(file));
+            missing.extend((outcome == FileOutcome::Written && !dry_run).then_some((file, content)));
             outcomes.push((file.path.clone(), outcome));
         }
-        for file in missing {
+        for (file, content) in missing {
             let owner = (machine::id_of("/etc/passwd", &file.user), machine::id_of("/etc/group", &file.group));
-            let content = fitted(file, machine).with_context(|| format!("{} in the backup", file.path))?;
             files::make_parent(&file.path, Path::new(&file.path))?;
             atomic_file::write(Path::new(&file.path), &content, Access { mode: file.mode & 0o777, owner })?;
         }

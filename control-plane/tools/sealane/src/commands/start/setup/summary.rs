@@ -77,14 +77,16 @@ impl SetupSummary {
 
     pub(super) fn text(&self) -> String {
         let mut text = files_text(&self.outcomes, self.dry_run);
-        if self.dry_run {
-            return text;
-        }
-        if !self.machine.bootstraps && self.stage == Stage::Running {
-            return format!(
-                "{text}\nThe other machines of the cluster still run, so this one has joined them. Only its files come \
-                 from the backup. sealane doctor checks the cluster."
+        if !self.machine.bootstraps {
+            let joins = if self.stage == Stage::Running { "has joined" } else { "will join" };
+            text += &format!(
+                "\nThe other machines of the cluster still run, so this one {joins} them. Only its files come from the \
+                 backup.\nIf {} is a new address, add it to controlPlane and cluster.peers on the others.\n",
+                self.machine.advertised()
             );
+        }
+        if self.dry_run || (!self.machine.bootstraps && self.stage == Stage::Running) {
+            return text;
         }
         if self.replicas > 1 {
             return format!(

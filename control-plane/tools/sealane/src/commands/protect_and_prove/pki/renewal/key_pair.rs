@@ -8,6 +8,7 @@ use crate::{
     x509,
 };
 use anyhow::{Context, ensure};
+use data_encoding::HEXLOWER;
 use rcgen::{CertificateParams, KeyPair, PublicKeyData};
 use rustls::pki_types::CertificateDer;
 use sealane_runtime::{
@@ -65,16 +66,17 @@ impl KeyPairFiles {
 
     /// Returns the signed request for a renewal that is due. Until it is answered, each request has the same new key.
     pub(super) fn request_if_due(&self, now_ms: u64) -> anyhow::Result<Option<v1::RenewalRequest>> {
-        let next = beside(&self.key, "next");
-        if !is_due(&self.present()?.validity, now_ms) {
-            // Somebody has replaced the identity, perhaps because its keys were stolen.
-            if next.exists() {
-                std::fs::remove_file(&next)?;
-            }
+        let present = self.present()?;
+        if !is_due(&present.validity, now_ms) {
             return Ok(None);
         }
-        if !next.exists() {
-            atomic_file::write(&next, KeyPair::generate()?.serialize_pem().as_bytes(), Access::of(&self.key)?)?;
+        // A key that was made for an earlier identity may have been stolen with it. Any other is used again, because the
+        // cluster takes a second one for a thief's.
+        let heading = format!("# The successor of the key {}\n", HEXLOWER.encode(&present.facts.key));
+        let next = beside(&self.key, "next");
+        if !std::fs::read_to_string(&next).is_ok_and(|text| text.starts_with(&heading)) {
+            let text = heading + &KeyPair::generate()?.serialize_pem();
+            atomic_file::write(&next, text.as_bytes(), Access::of(&self.key)?)?;
         }
         let csr = CertificateParams::default().serialize_request(&self.next_key()?)?;
         let present = PemFile::read(&self.certificate)?.with_key(&PemFile::read(&self.key)?)?;

@@ -145,3 +145,18 @@ fn an_interrupted_installation_is_completed() {
     KeyPairFiles::open(&files).unwrap();
     Identity::load(&files).unwrap();
 }
+
+#[test]
+fn a_request_keeps_its_key_through_a_wrong_clock_but_not_past_a_new_identity() {
+    let site = Site::new();
+    let (files, pair) = site.issue(Role::Relay, "relay-node-2");
+    let next_key = || {
+        site.request(&pair);
+        fs::read(beside(&files.key, "next")).unwrap()
+    };
+    let first = next_key();
+    assert_eq!(pair.request_if_due(now_ms()).unwrap(), None);
+    assert_eq!(next_key(), first);
+    site.issue(Role::Relay, "relay-node-2");
+    assert_ne!(next_key(), first);
+}
