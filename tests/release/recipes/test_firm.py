@@ -372,6 +372,7 @@ def renew_the_identities(firm, others):
         each.shell("systemctl is-active sealane-renew.timer && systemctl start sealane-renew")
     for each in machines:
         each.shell("systemctl restart sealane-control-plane sealane-relay-node")
+    assert_the_first_machine_works(firm, "renewed")
     firm.wait_until_healthy()
 
 
