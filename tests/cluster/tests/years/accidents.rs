@@ -6,7 +6,8 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use sealane_tests::tools;
+use sealane_tests::machine::Machine;
+use sealane_tests::{tools, wait};
 
 use super::site::Site;
 
@@ -78,10 +79,16 @@ async fn a_lost_ca_a_copied_key_and_an_expired_machine_are_named_and_mended() ->
     site.exchange_mail().await?;
     let reply = replace_first(&mut site)?;
     ensure!(reply["running"] == true && reply["restored"].is_null(), "{reply}");
+    let etc = |machine: &Machine| machine.root.join("etc/sealane");
+    let [old, new] = [&site.spare, &site.machines[0]].map(|machine| format!("{}:", machine.address));
+    for machine in &site.machines[1..] {
+        for file in ["control-plane.yaml", "relay-node.yaml"].map(|file| etc(machine).join(file)) {
+            fs::write(&file, fs::read_to_string(&file)?.replace(&old, &new))?;
+        }
+    }
     site.until_in_sync().await?;
 
     // A thief has the files of the second machine, whose requests are still open.
-    let etc = |machine: &sealane_tests::machine::Machine| machine.root.join("etc/sealane");
     fs::remove_dir_all(etc(&site.spare))?;
     copy(&etc(&site.machines[1]), &etc(&site.spare))?;
     fs::remove_file(etc(&site.spare).join("relay-node-2.key.next"))?;
@@ -106,7 +113,7 @@ async fn a_lost_ca_a_copied_key_and_an_expired_machine_are_named_and_mended() ->
     for (machine, number) in [(1, "2"), (2, "3")] {
         let invite =
             || async { site.machines[0].sealane(&["node", "invite", number, "--renew", "--out", "/invitation"]) };
-        sealane_tests::wait::until("an invitation", super::TIMEOUT, invite).await?;
+        wait::until("an invitation", super::TIMEOUT, invite).await?;
         fs::rename(site.machines[0].root.join("invitation"), site.machines[machine].root.join("invitation"))?;
         site.machines[machine].sealane(&["join", "/invitation"])?;
     }

@@ -16,7 +16,8 @@ use tempfile::TempDir;
 
 use super::world::World;
 
-pub(super) const TIMEOUT: Duration = Duration::from_secs(90);
+/// It covers the lease of a relay that was killed, and that each new leader counts anew.
+pub(super) const TIMEOUT: Duration = Duration::from_secs(240);
 
 pub(crate) struct Site {
     pub(crate) machines: Vec<Machine>,

@@ -72,14 +72,15 @@ impl World {
         tools::run(Command::new("ip").args(["addr", "add", &format!("{spare}/24"), "dev", namespaces.bridge()]))?;
         fs::write(folder.join("zone"), format!("{APEX}*.example. 1 IN A {host}\n"))?;
         let authority = Authority::new();
-        // Each refresh token works once.
+        // A refresh token ends when its successor is used, because a machine may be killed during a request.
         let valid = Mutex::new("secret".to_owned());
         let refresh = move |form: &str| {
             let mut valid = valid.lock().expect("no panic");
-            if !form.ends_with(&format!("refresh_token={valid}")) {
+            if form.ends_with(&format!("refresh_token={valid}")) {
+                valid.push('x');
+            } else if !format!("{form}x").ends_with(&format!("refresh_token={valid}")) {
                 return json!({ "error": "invalid_grant" });
             }
-            valid.push('x');
             json!({ "access_token": "good".repeat(500), "expires_in": 0, "refresh_token": *valid })
         };
         let token_key = Arc::new(Mutex::new(KeyPair::generate_for(&rcgen::PKCS_ED25519)?));

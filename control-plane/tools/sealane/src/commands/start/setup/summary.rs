@@ -81,7 +81,7 @@ impl SetupSummary {
             let joins = if self.stage == Stage::Running { "has joined" } else { "will join" };
             text += &format!(
                 "\nThe other machines of the cluster still run, so this one {joins} them. Only its files come from the \
-                 backup.\nIf {} is a new address, add it to controlPlane and cluster.peers on the others.\n",
+                 backup.\nIf {} is a new address, correct controlPlane and cluster.peers on the others.\n",
                 self.machine.advertised()
             );
         }
