@@ -363,6 +363,11 @@ async fn both_builds_sweep_alike_and_the_upgrade_clears_the_expired_records() ->
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs an older build: make test-upgrade"]
 async fn a_site_that_is_upgraded_and_automated_on_day_360_is_alive_on_day_800() -> Result<()> {
+    let help = tools::run(Command::new(Build::Old.folder()?.join("sealane")).args(["setup", "--help"]))?.stdout;
+    if !String::from_utf8(help)?.contains("--policy") {
+        println!("skipped: this build's setup takes no policy");
+        return Ok(());
+    }
     let mut site = crate::years::site::Site::start(3, Some(&Build::Old.folder()?)).await?;
     site.step_to(360).await?;
     site.exchange_mail().await?;
