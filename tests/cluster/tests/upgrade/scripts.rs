@@ -18,8 +18,11 @@ type Correction = (&'static str, &'static str, &'static str);
 /// The corrections, each under the first cluster version that is tested and has them.
 const CORRECTED: &[(u64, &[Correction])] = &[(17, CORRECTED_IN_17), (18, CORRECTED_IN_18), (19, CORRECTED_IN_19)];
 
-const CORRECTED_IN_19: &[Correction] =
-    &[("backup", ".software = ", "It is the package version of the program that wrote the backup.")];
+const CORRECTED_IN_19: &[Correction] = &[
+    ("backup", ".software = ", "It is the package version of the program that wrote the backup."),
+    ("policy explain", ".tlsLifetime = ", "Mail for a served domain waits for its whole lifetime."),
+    ("policy schema", ".tlsLifetime.description = ", "The description says so."),
+];
 
 const CORRECTED_IN_18: &[Correction] = &[
     (
