@@ -370,7 +370,7 @@ pub(crate) async fn run(args: SetupArgs, connection: &Connection, output: Output
     };
     let mut unpacked = Vec::new();
     if let Some(saved) = &saved {
-        saved.replace_with(&mut machine).await?;
+        saved.replace_with(&mut machine, args.restore.all_lost).await?;
         prepare(&site, &machine).await?;
         unpacked = saved.unpack(&machine, site.dry_run)?;
         // From here on, this is a machine that was set up before.

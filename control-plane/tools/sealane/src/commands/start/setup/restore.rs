@@ -42,6 +42,9 @@ pub(super) struct RestoreArgs {
     /// With --restore: hold the restored mail with this reason, until `queue release --recovered`.
     #[arg(long, value_name = "REASON", requires = "restore")]
     hold: Option<String>,
+    /// With --restore: the other machines of the backup's cluster are lost too, so start a new cluster.
+    #[arg(long, requires = "restore")]
+    pub(super) all_lost: bool,
 }
 
 impl RestoreArgs {
@@ -104,8 +107,8 @@ impl<'a> SavedMachine<'a> {
     }
 
     /// Gives `machine` the place of the lost one. If other nodes still run, it joins them, because a second cluster would
-    /// deliver the same mail.
-    pub(super) async fn replace_with(&self, machine: &mut Machine) -> anyhow::Result<()> {
+    /// deliver the same mail. Their silence may be a firewall, so only `all_lost` shows that they are gone.
+    pub(super) async fn replace_with(&self, machine: &mut Machine, all_lost: bool) -> anyhow::Result<()> {
         let name = self.control.name.as_deref().unwrap_or("1");
         name.trim_start_matches("control-plane-").clone_into(&mut machine.name);
         let here = machine::addresses();
@@ -125,6 +128,12 @@ impl<'a> SavedMachine<'a> {
             machine.shards = None;
             machine.peers = self.saved.members.iter().filter(|address| Some(*address) != own).cloned().collect();
         }
+        ensure!(
+            !machine.bootstraps || all_lost || self.saved.members.len() <= 1,
+            "nothing was written: no other node of the backup's cluster answers ({}). Let this machine reach them, \
+             or add --all-lost if they are gone for good",
+            self.saved.members.join(", ")
+        );
         Ok(())
     }
 
@@ -177,4 +186,42 @@ fn fitted(file: &v1::SavedFile, machine: &Machine) -> anyhow::Result<Vec<u8>> {
     };
     let text = sealane_yaml::text(&file.content)?.to_string();
     Ok(fields.iter().try_fold(text, |text, field| config_edit::with_field(&text, field))?.into_bytes())
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_silent_cluster_is_replaced_only_if_all_its_machines_are_declared_lost() {
+        let identity = "identity: { certificate: a, key: b, ca: c }";
+        let file = |path: &str, fields| v1::SavedFile {
+            path: path.into(),
+            content: format!("{fields}\n{identity}\n").into(),
+            ..Default::default()
+        };
+        let files = vec![file(CONFIG, "dataDir: d"), file(RELAY_CONFIG, "hostname: h\ncertificate: []")];
+        // Loopback addresses are never probed, so these members count as silent.
+        for (count, all_lost, is_allowed) in [(1, false, true), (3, false, false), (3, true, true)] {
+            let members = (1..=count).map(|port| format!("127.0.0.1:{port}")).collect();
+            let saved = v1::SavedMachine { files: files.clone(), members };
+            let mut machine = Machine {
+                name: "1".into(),
+                hostname: "h".into(),
+                address: [127, 0, 0, 1].into(),
+                peers: Vec::new(),
+                bootstraps: true,
+                shards: None,
+                encrypts: false,
+                is_automated: true,
+                v6: false,
+                acme: None,
+                pickup_url: None,
+                shared: super::super::SharedSettings::default(),
+            };
+            let result = SavedMachine::new(&saved).unwrap().replace_with(&mut machine, all_lost).await;
+            assert_eq!(result.is_ok(), is_allowed, "{count} {all_lost}: {result:?}");
+        }
+    }
 }
