@@ -14,11 +14,16 @@
 //! Anything else is [`Unreadable`]. Two functions serve callers that must still handle such a
 //! field: [`recover`] guesses the intended addresses, and [`mentioned_domains`] finds every domain
 //! that a mail program might display.
+//!
+//! A list that says who is to get a message is read by [`recipients`], which allows bare names and never guesses.
 mod lexer;
 mod parser;
+mod recipients;
 mod recovery;
 
 pub use parser::parse;
+pub use recipients::{Entry, EntryKind, LocalName, Source, recipients};
+pub(crate) use recovery::{has_address, has_words};
 pub use recovery::{mentioned_domains, recover};
 
 use std::{borrow::Cow, fmt};

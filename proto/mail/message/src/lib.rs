@@ -29,6 +29,7 @@
 //! Time is linear in the input, and nothing recurses. [`Header`] and [`Field`] do not allocate.
 //! A caller that keeps something for each field sets [`Limits`].
 pub mod address;
+pub mod author;
 mod buffer;
 mod edits;
 mod field;
@@ -46,6 +47,7 @@ pub use field_text::decode_field_text;
 pub use header::{Header, Limits, TooLarge};
 pub use line::{Line, MAX_NAME_BYTES};
 pub use repair::{
-    BCC_FIELDS, BROKEN_LINE_FIELD, BrokenLine, broken_line_refusal, byte_order_mark, continues_address_list,
+    BCC_FIELDS, BROKEN_LINE_FIELD, BrokenLine, VALUED_FIELDS, broken_line_refusal, byte_order_mark,
+    continues_address_list,
 };
 pub use scanner::{Event, Scanner};

@@ -2,10 +2,12 @@
 //!
 //! A header ends at its first empty line. A repair inserts one before the *broken line*, which is the first that is no
 //! field. Whatever stands between the two is *displaced* into the body, where nothing removes it and no rule reads it.
-use crate::{Field, Header, Line, MAX_NAME_BYTES};
+use crate::{Field, Header, Line, MAX_NAME_BYTES, address};
 
 /// The fields that name blind-copy recipients.
 pub const BCC_FIELDS: [&str; 2] = ["Bcc", "Resent-Bcc"];
+/// The fields that count as missing without a [usable value](Field::has_usable_value).
+pub const VALUED_FIELDS: [&str; 4] = ["From", "Sender", "Date", "Message-ID"];
 /// The field with which `sendmail` tells a relay that it has displaced the first paragraph of the body. Its value is
 /// the number of the broken line.
 pub const BROKEN_LINE_FIELD: &str = "X-Sealane-Broken-Line";
@@ -39,6 +41,13 @@ impl<'a> Header<'a> {
 }
 
 impl Field<'_> {
+    /// Whether a From field has an address outside its encoded-words, or any other field has more than white space,
+    /// comments and the punctuation of an address.
+    pub fn has_usable_value(&self) -> bool {
+        let text = self.text();
+        if self.is("From") { address::has_address(&text) } else { address::has_words(&text) }
+    }
+
     /// Whether a lenient program could take this for one of the [`BCC_FIELDS`].
     pub fn is_bcc(&self) -> bool {
         BCC_FIELDS.iter().any(|name| self.value_if_resembles(name).is_some())

@@ -168,7 +168,7 @@ impl<'a> Parser<'a> {
 
 /// Whether `text` is a host name or address literal. This is stricter than RFC 5322, which allows
 /// any atom as a label, because a person would take `bank.example!` for `bank.example`.
-fn is_domain(text: &str) -> bool {
+pub(super) fn is_domain(text: &str) -> bool {
     if let Some(literal) = text.strip_prefix('[').and_then(|t| t.strip_suffix(']')) {
         return literal.chars().all(|c| is_label_char(c) || ".:".contains(c));
     }

@@ -1,7 +1,7 @@
 //! Best-effort extraction of addresses from an [`Unreadable`](super::Unreadable) field.
 use super::Mailbox;
 use super::lexer::{Lexer, Token};
-use super::parser::is_label_char;
+use super::parser::{is_domain, is_label_char};
 use std::{iter, mem};
 
 /// Returns whatever follows an `@` and looks like a domain, also in comments and quoted strings,
@@ -66,6 +66,16 @@ pub fn recover(value: &str) -> Vec<Mailbox> {
     }
     recovery.end_item();
     recovery.mailboxes
+}
+
+/// Whether `value` names a mailbox. What an encoded-word holds is text (RFC 2047 section 5).
+pub(crate) fn has_address(value: &str) -> bool {
+    let is_encoded = |word: &str| word.starts_with("=?") && word.ends_with("?=");
+    !value.split_ascii_whitespace().all(is_encoded) && recover(value).iter().any(|mailbox| is_domain(&mailbox.domain))
+}
+
+pub(crate) fn has_words(value: &str) -> bool {
+    Lexer::new(value).any(|token| !matches!(token, Token::Gap | Token::Special(_)))
 }
 
 /// The placeholder for white space and comments in [`Recovery::text`].

@@ -72,6 +72,7 @@ fn address_lists_take_linear_memory_and_no_stack() {
             let value = format!("{} <a@b>", shape.repeat(n));
             allocated(|| {
                 drop((address::parse(&value), address::recover(&value)));
+                drop(address::recipients(&value, address::Source::Header(&|_| None)));
                 address::mentioned_domains(&value).for_each(drop);
             })
         });

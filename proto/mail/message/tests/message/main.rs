@@ -4,3 +4,4 @@
 mod address;
 mod cost;
 mod header;
+mod recipients;
