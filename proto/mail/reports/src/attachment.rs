@@ -3,7 +3,7 @@ use crate::{
     Limit, ReadError,
     entity::{Entity, Header},
 };
-use flate2::read::GzDecoder;
+use flate2::bufread::GzDecoder;
 use std::{borrow::Cow, io::Read};
 
 /// Maximum bytes of a message: enough for the largest report in any transfer encoding.
@@ -14,6 +14,8 @@ pub(crate) const MAX_PARTS: usize = 100;
 pub(crate) const MAX_DEPTH: usize = 10;
 /// Maximum levels of forwarding as `message/rfc822`.
 pub(crate) const MAX_FORWARDS: usize = 2;
+/// Maximum levels of gzip inside gzip. Some reporters compress twice.
+const MAX_GZIP_LAYERS: usize = 3;
 /// The first bytes of a gzip file (RFC 1952 section 2.3.1).
 pub(crate) const GZIP_MAGIC: &[u8] = b"\x1f\x8b";
 
@@ -105,10 +107,26 @@ impl Search {
 
 /// Returns `content`, decompressed if it is gzip. The content decides that, and not its media type.
 pub(crate) fn gunzip(content: &[u8], max_bytes: usize) -> Result<Cow<'_, [u8]>, ReadError> {
-    if content.starts_with(GZIP_MAGIC) {
-        return unpack(GzDecoder::new(content), max_bytes).map(Cow::Owned);
+    let mut content = Cow::Borrowed(content);
+    for _ in 0..MAX_GZIP_LAYERS {
+        if content.starts_with(GZIP_MAGIC) {
+            content = gunzip_members(&content, max_bytes)?.into();
+        }
     }
-    within(content.into(), max_bytes)
+    within(content, max_bytes)
+}
+
+/// Joins the members of a gzip file (RFC 1952 section 2.2). Other bytes after them, such as a line end, are ignored.
+fn gunzip_members(mut rest: &[u8], max_bytes: usize) -> Result<Vec<u8>, ReadError> {
+    let mut joined = Vec::new();
+    for _ in 0..MAX_PARTS {
+        joined.append(&mut unpack(GzDecoder::new(&mut rest), max_bytes)?);
+        joined = within(joined, max_bytes)?;
+        if !rest.starts_with(GZIP_MAGIC) {
+            return Ok(joined);
+        }
+    }
+    Err(Limit::Parts.into())
 }
 
 /// Reads what a decompressor yields, and stops just beyond `max_bytes`.

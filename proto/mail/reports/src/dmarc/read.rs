@@ -10,6 +10,7 @@ use flate2::bufread::DeflateDecoder;
 use memchr::memmem;
 use rawzip::{CompressionMethod, ZipArchive};
 use sealane_records::v1::ReceivedDmarcReport;
+use std::borrow::Cow;
 
 /// Maximum bytes of XML in one message, in all its files together. A record has about 400.
 const MAX_XML_BYTES: usize = 32 << 20;
@@ -65,48 +66,66 @@ struct Reader {
 impl Reader {
     fn read_all<'a>(contents: impl IntoIterator<Item = &'a [u8]>, exceeded: Option<Limit>) -> Results {
         let mut reader = Self { results: Vec::new(), files: 0, room: MAX_XML_BYTES };
-        // A file that fails to unpack has used an unknown part of the room, so it ends the reading.
-        let mut contents = contents.into_iter();
-        let unpacked = contents.try_for_each(|content| reader.file(content));
-        reader.results.extend(unpacked.err().map(Err));
+        for content in contents {
+            reader.file(content);
+        }
+        reader.results.extend(exceeded.map(|limit| Err(limit.into())));
         if reader.results.is_empty() {
-            return vec![Err(exceeded.map_or(ReadError::NoReport, ReadError::from))];
+            return vec![Err(ReadError::NoReport)];
         }
         reader.results
     }
 
-    fn file(&mut self, content: &[u8]) -> Result<(), ReadError> {
+    fn file(&mut self, content: &[u8]) {
         if !content.starts_with(ZIP_MAGIC) {
-            return self.document(&gunzip(content, self.room)?);
+            self.document(|room| gunzip(content, room));
+        } else if let Err(error) = self.archive(content) {
+            self.document(|_| Err(damaged(&error)));
         }
-        let damaged = |e: rawzip::Error| ReadError::Decompression(e.to_string());
-        let archive = ZipArchive::from_slice(content).map_err(damaged)?;
+    }
+
+    fn archive(&mut self, content: &[u8]) -> Result<(), rawzip::Error> {
+        let archive = ZipArchive::from_slice(content)?;
         let mut entries = archive.entries();
-        while let Some(listed) = entries.next_entry().map_err(damaged)? {
-            let entry = archive.get_entry(listed.wayfinder()).map_err(damaged)?;
-            let data = entry.data();
-            let method = listed.compression_method();
-            let document = if method == CompressionMethod::DEFLATE {
-                unpack(entry.verifying_reader(DeflateDecoder::new(data)), self.room)
-            } else if method == CompressionMethod::STORE {
-                unpack(entry.verifying_reader(data), self.room)
-            } else {
-                Err(ReadError::Decompression("its zip method is not Deflate".into()))
-            };
-            self.document(&document?)?;
+        while let Some(listed) = entries.next_entry()? {
+            self.document(|room| {
+                let entry = archive.get_entry(listed.wayfinder()).map_err(|error| damaged(&error))?;
+                let data = entry.data();
+                let method = listed.compression_method();
+                let unzipped = if method == CompressionMethod::DEFLATE {
+                    unpack(entry.verifying_reader(DeflateDecoder::new(data)), room)
+                } else if method == CompressionMethod::STORE {
+                    unpack(entry.verifying_reader(data), room)
+                } else {
+                    Err(ReadError::Decompression("its zip method is not Deflate".into()))
+                };
+                Ok(gunzip(&unzipped?, room)?.into_owned().into())
+            });
         }
         Ok(())
     }
 
-    fn document(&mut self, bytes: &[u8]) -> Result<(), ReadError> {
+    /// Reads one file, which `unpack` provides within the number of bytes that it is given.
+    fn document<'a>(&mut self, unpack: impl FnOnce(usize) -> Result<Cow<'a, [u8]>, ReadError>) {
         self.files += 1;
         if self.files > MAX_REPORTS {
-            return Err(Limit::Reports.into());
+            self.results.extend((self.files == MAX_REPORTS + 1).then(|| Err(Limit::Reports.into())));
+            return;
         }
-        self.room = self.room.saturating_sub(bytes.len());
-        if is_xml(bytes) {
-            self.results.push(xml::parse(bytes));
+        match unpack(self.room) {
+            Ok(bytes) => {
+                self.room = self.room.saturating_sub(bytes.len());
+                self.results.extend(is_xml(&bytes).then(|| xml::parse(&bytes)));
+            }
+            Err(error) => {
+                // It has used an unknown part of the room. With half left, all failures cost at most twice the limit.
+                self.room /= 2;
+                self.results.push(Err(error));
+            }
         }
-        Ok(())
     }
+}
+
+fn damaged(error: &rawzip::Error) -> ReadError {
+    ReadError::Decompression(error.to_string())
 }

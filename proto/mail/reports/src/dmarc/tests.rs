@@ -143,6 +143,39 @@ fn one_bad_report_in_an_archive_does_not_cost_the_others() {
 }
 
 #[test]
+fn a_damaged_attachment_does_not_cost_the_next_one() {
+    let packed = gzip(&document(RECORD)).unwrap();
+    let parts = [&packed[..packed.len() / 2], &packed].map(|content| part("application/gzip", content));
+    let message =
+        format!("Content-Type: multipart/mixed; boundary=b\r\n\r\n--b\r\n{}\r\n--b--\r\n", parts.join("\r\n--b\r\n"));
+    let results = read(message.as_bytes());
+    assert!(results[0].is_err() && results[1] == Ok(clean()), "{results:?}");
+}
+
+#[test]
+fn a_complete_report_is_read_however_it_is_packed_or_ends() {
+    let xml = document(RECORD);
+    let mut twice = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+    std::io::Write::write_all(&mut twice, &gzip(&xml).unwrap()).unwrap();
+    let (start, end) = xml.split_at(100);
+    let members = [gzip(start).unwrap(), gzip(end).unwrap(), b"\r\n".to_vec()].concat();
+    let cut = xml.replace("</feedback>", "</feedback\r\n").into_bytes();
+    for content in [twice.finish().unwrap(), members, cut] {
+        assert_eq!(only(read_file(&content)), Ok(clean()));
+    }
+}
+
+#[test]
+fn a_report_with_a_known_id_is_a_repeat_only_if_it_has_the_same_rows() {
+    let other = RECORD.replace("<count>3", "<count>4");
+    let of = |records: &[&str]| only(read_file(document(&records.concat()).as_bytes())).unwrap();
+    assert!(of(&[RECORD, &other]).repeats(&of(&[&other, RECORD])));
+    assert!(!of(&[RECORD]).repeats(&of(&[&other])));
+    let stored_without_digest = ReceivedDmarcReport { digest: Vec::new().into(), ..clean() };
+    assert!(of(&[RECORD]).repeats(&stored_without_digest) && !of(&[&other]).repeats(&stored_without_digest));
+}
+
+#[test]
 fn our_report_reads_back_and_keeps_text_as_text() {
     let row = DmarcRow {
         reason: "local_policy".into(),

@@ -46,7 +46,11 @@ pub(super) fn decode(bytes: &[u8]) -> Cow<'_, str> {
 }
 
 pub(super) fn parse(bytes: &[u8]) -> Result<ReceivedDmarcReport, ReadError> {
-    let text = decode(bytes);
+    let mut text = decode(bytes);
+    // Some reporters lose the last byte, which carries no information.
+    if text.trim_end().ends_with("</feedback") {
+        text.to_mut().push('>');
+    }
     let mut reader = Reader::from_str(&text);
     let config = reader.config_mut();
     config.check_end_names = false;
@@ -206,7 +210,7 @@ impl Draft {
         if report.begin_s == 0 || report.end_s < report.begin_s {
             return Err(invalid("its date_range is missing, or ends before it begins"));
         }
-        Ok(report)
+        Ok(report.with_digest())
     }
 }
 
