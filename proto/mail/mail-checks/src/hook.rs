@@ -12,7 +12,7 @@ mod socket;
 pub use changes::{Change, Operation, Value};
 pub use health::{LastFailure, probe as probe_hook};
 pub use milter::MilterSession;
-pub use policy::{PolicyAction, PolicyService};
+pub use policy::{PolicyAction, PolicyService, PolicySession};
 pub use sealane_config::relay::{HookProtocol as Protocol, HookSend as Sent};
 
 use crate::finding::{Facts, Finding};

@@ -38,8 +38,8 @@ pub use dmarc::{DmarcResult, Policy as DmarcPolicy, report_addresses};
 pub use evidence::{Evidence, TooLong};
 pub use finding::{Facts, Finding};
 pub use hook::{
-    Change, Hook, HookError, LastFailure, Mail, MilterSession, Operation, PolicyAction, PolicyService, Protocol,
-    Reserve, Sent, Settings, Value, Verdict, probe_hook,
+    Change, Hook, HookError, LastFailure, Mail, MilterSession, Operation, PolicyAction, PolicyService, PolicySession,
+    Protocol, Reserve, Sent, Settings, Value, Verdict, probe_hook,
 };
 pub use preflight::{KeyDefect, Preflight};
 pub use report::Report;

@@ -43,6 +43,7 @@ impl Check for Hooks {
     }
 
     fn data(&mut self, cx: Context<'_>, id: MessageId) -> Needs {
+        self.services.sessions.clear();
         let needs = self.filters.data(cx, id);
         if self.services.has_fields() { needs.max(Needs::Header) } else { needs }
     }

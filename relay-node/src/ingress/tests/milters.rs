@@ -252,3 +252,46 @@ async fn postgrey_and_dovecots_quota_status_refuse_single_recipients() {
         assert_eq!(client.say(command).await, expected, "{command}");
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn policyd_spf_adds_its_field_once_however_many_recipients_and_clients_there_are() {
+    const CLIENTS: usize = 22;
+    let folder = tempfile::tempdir().unwrap();
+    let [socket, config] = ["socket", "config"].map(|name| folder.path().join(name));
+    // For these clients it adds a field without asking DNS.
+    std::fs::write(&config, "skip_addresses = 192.0.2.0/24\n").unwrap();
+    let listener = tokio::net::UnixListener::bind(&socket).unwrap();
+    // Like Postfix's spawn(8), this starts a process for each connection.
+    let spawner = tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let stream = stream.into_std().unwrap();
+            stream.set_nonblocking(false).unwrap();
+            let [input, output] = [stream.try_clone().unwrap(), stream].map(std::os::fd::OwnedFd::from);
+            tokio::process::Command::new("/usr/bin/policyd-spf")
+                .arg(&config)
+                .stdin(input)
+                .stdout(output)
+                .spawn()
+                .unwrap();
+        }
+    });
+    let url = format!("unix:{}", socket.display());
+    let hook = json!({ "name": "spf", "protocol": "policy", "url": url, "timeout": "60s", "edit": true });
+    let relay = relay_with(json!([hook]), empty_dns().await).await;
+    let mut clients = Vec::new();
+    for n in 1..=CLIENTS {
+        let mut client = relay.unauthenticated_client(&format!("192.0.2.{n}")).await;
+        for command in ["MAIL FROM:<a@client.example>", "RCPT TO:<kim@served.example>", "RCPT TO:<bob@served.example>"]
+        {
+            assert_eq!(client.say(command).await, 250, "{command}");
+        }
+        clients.push(client);
+    }
+    for mut client in clients {
+        assert_eq!(client.say("DATA").await, 354);
+        assert_eq!(client.say("Subject: s\r\n\r\n.").await, 250);
+        let (_, stored) = relay.kept.lock().unwrap().pop().unwrap();
+        assert_eq!(String::from_utf8(stored).unwrap().matches("X-Comment: SPF").count(), 1);
+    }
+    spawner.abort();
+}

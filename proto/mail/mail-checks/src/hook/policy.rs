@@ -1,7 +1,8 @@
 //! The client side of Postfix's policy delegation protocol (SMTPD_POLICY_README).
 //!
-//! Each request has a connection of its own. Some services, such as Dovecot's quota-status, give every
-//! connection a process, which a slow SMTP client must not occupy.
+//! One connection serves all recipients of a message, because a service such as policyd-spf remembers there what it has
+//! answered. Others, such as Dovecot's quota-status, give every connection a process. So only a few connections stay open
+//! between two requests, or slow SMTP clients could occupy all processes.
 mod action;
 
 pub use action::PolicyAction;
@@ -17,12 +18,39 @@ use std::{io, sync::Arc};
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
     net::TcpStream,
+    sync::{OwnedSemaphorePermit, Semaphore},
     time::timeout,
 };
 use tokio_rustls::TlsConnector;
 
 /// The maximum size of a reply, in bytes.
 const MAX_REPLY_BYTES: u64 = 8 << 10;
+/// The maximum number of connections to a service that wait for a client's next recipient. Dovecot allows a service 100
+/// processes by default.
+const MAX_KEPT_CONNECTIONS: usize = 20;
+
+/// The requests of one transaction to one service. Dropping it closes its connection.
+#[derive(Debug, Default)]
+pub struct PolicySession {
+    kept: Option<(Box<dyn Stream>, OwnedSemaphorePermit)>,
+    /// The names of the fields that the service has added, each with the number of the connection that asked for it.
+    fields: Vec<(String, u32)>,
+    connections: u32,
+}
+
+impl PolicySession {
+    /// Returns `action`, unless it adds a field again only because the service has lost its memory with the connection.
+    fn without_repetition(&mut self, action: PolicyAction) -> PolicyAction {
+        if let PolicyAction::Prepend(name, _) = &action {
+            match self.fields.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)) {
+                Some((_, connection)) if *connection != self.connections => return PolicyAction::Dunno,
+                Some(_) => {}
+                None => self.fields.push((name.clone(), self.connections)),
+            }
+        }
+        action
+    }
+}
 
 /// A configured policy service.
 #[derive(Debug)]
@@ -30,6 +58,7 @@ pub struct PolicyService {
     settings: Settings,
     address: PolicyAddress,
     tls: Arc<ClientConfig>,
+    kept_connections: Arc<Semaphore>,
     /// Why the latest call failed.
     pub last_failure: super::LastFailure,
 }
@@ -38,21 +67,28 @@ impl PolicyService {
     /// Creates a client. `tls` checks the certificate of a `tls:` address. Fails if the address is invalid.
     pub fn new(settings: Settings, tls: Arc<ClientConfig>) -> Result<Self, &'static str> {
         let address = settings.url.parse()?;
-        Ok(Self { settings, address, tls, last_failure: super::LastFailure::default() })
+        let kept_connections = Arc::new(Semaphore::new(MAX_KEPT_CONNECTIONS));
+        Ok(Self { settings, address, tls, kept_connections, last_failure: super::LastFailure::default() })
     }
 
     pub fn settings(&self) -> &Settings {
         &self.settings
     }
 
-    /// Asks about the recipient `to`. All requests of one transaction have the same `instance`.
+    /// Asks about the recipient `to`. All requests of one transaction have the same `session` and `instance`.
     ///
     /// # Cancel safety
     /// Cancelling closes the connection.
-    pub async fn ask(&self, mail: &Mail, to: &str, instance: u64) -> Result<PolicyAction, HookError> {
+    pub async fn ask(
+        &self,
+        session: &mut PolicySession,
+        mail: &Mail,
+        to: &str,
+        instance: u64,
+    ) -> Result<PolicyAction, HookError> {
         let request = request(mail, &self.settings, to, instance);
-        let action = match timeout(self.settings.timeout, self.exchange(&request)).await {
-            Ok(Ok(reply)) => PolicyAction::parse(&reply),
+        let action = match timeout(self.settings.timeout, self.send(session, &request)).await {
+            Ok(Ok(reply)) => PolicyAction::parse(&reply).map(|action| session.without_repetition(action)),
             Ok(Err(e)) => Err(HookError::Connection(format!("{}: {e}", self.settings.url))),
             Err(_) => Err(HookError::TimedOut),
         };
@@ -60,14 +96,20 @@ impl PolicyService {
         action
     }
 
-    /// Returns the reply up to its empty line, or as much of it as arrives within the limit.
-    async fn exchange(&self, request: &str) -> io::Result<Vec<u8>> {
+    /// Sends a request on the kept connection, or on a new one if the service has closed that.
+    async fn send(&self, session: &mut PolicySession, request: &str) -> io::Result<Vec<u8>> {
+        if let Some((mut stream, permit)) = session.kept.take()
+            && let Ok(reply) = exchange(&mut stream, request).await
+            && action::is_complete(&reply)
+        {
+            session.kept = Some((stream, permit));
+            return Ok(reply);
+        }
         let mut stream = Box::pin(self.connect()).await?;
-        stream.write_all(request.as_bytes()).await?;
-        stream.flush().await?;
-        let mut stream = BufReader::new(stream.take(MAX_REPLY_BYTES));
-        let mut reply = Vec::new();
-        while !action::is_complete(&reply) && stream.read_until(b'\n', &mut reply).await? > 0 {}
+        session.connections += 1;
+        let reply = exchange(&mut stream, request).await?;
+        let permit = self.kept_connections.clone().try_acquire_owned().ok();
+        session.kept = permit.filter(|_| action::is_complete(&reply)).map(|permit| (stream, permit));
         Ok(reply)
     }
 
@@ -83,6 +125,16 @@ impl PolicyService {
             }
         }
     }
+}
+
+/// Returns the reply up to its empty line, or as much of it as arrives within the limit.
+async fn exchange(stream: &mut Box<dyn Stream>, request: &str) -> io::Result<Vec<u8>> {
+    stream.write_all(request.as_bytes()).await?;
+    stream.flush().await?;
+    let mut stream = BufReader::new(stream.take(MAX_REPLY_BYTES));
+    let mut reply = Vec::new();
+    while !action::is_complete(&reply) && stream.read_until(b'\n', &mut reply).await? > 0 {}
+    Ok(reply)
 }
 
 fn request(mail: &Mail, settings: &Settings, to: &str, instance: u64) -> String {

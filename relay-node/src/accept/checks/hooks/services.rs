@@ -2,8 +2,9 @@
 use super::{super::check::Context, describe_with_name, edits, refuse_recipient};
 use crate::accept::{Refused, envelope::Recipient};
 use bytes::Bytes;
-use sealane_mail_checks::{Change, HookError, Mail, Operation, PolicyAction, PolicyService, Protocol};
+use sealane_mail_checks::{Change, HookError, Mail, Operation, PolicyAction, PolicyService, PolicySession, Protocol};
 use sealane_types::Reply;
+use std::collections::BTreeMap;
 
 /// The maximum number of fields that policy services add to one message. Further ones are left out.
 const MAX_FIELDS: usize = 20;
@@ -13,6 +14,8 @@ const MAX_FIELDS: usize = 20;
 pub(super) struct Services {
     /// The number by which a service recognises the requests of this transaction.
     instance: Option<u64>,
+    /// The sessions by the names of their services, until the last recipient has been named.
+    pub(super) sessions: BTreeMap<String, PolicySession>,
     /// The names of the services for which further recipients do not wait again.
     timed_out: Vec<String>,
     fields: Vec<Change>,
@@ -62,7 +65,8 @@ impl Services {
         let name = &service.settings().name;
         if !self.timed_out.contains(name) {
             let instance = *self.instance.get_or_insert_with(rand::random);
-            let error = match service.ask(mail, to, instance).await {
+            let session = self.sessions.entry(name.clone()).or_default();
+            let error = match service.ask(session, mail, to, instance).await {
                 Ok(action) => return action,
                 Err(error) => error,
             };
