@@ -88,6 +88,9 @@ pub enum Event {
     /// The connection is established. On an implicit-TLS listener, this carries the parameters of
     /// the completed handshake.
     Connected(Option<TlsFacts>),
+    /// Replaces [`Event::Connected`] for a program on this machine, whose bytes cross no network. The session has neither
+    /// TLS nor AUTH, offers only the basic extensions, and completes a bare name with `localhost`.
+    ConnectedLocally,
     /// The client sent data before the greeting.
     EarlyTalker,
     /// The handshake after [`Action::StartTls`] succeeded.
@@ -121,6 +124,9 @@ pub enum Event {
     Verdict(Verdict),
     /// Answers [`Action::BodyEnd`].
     Body(BodyOutcome),
+    /// Answers [`Action::BodyEnd`] with 250 and this text, because the message is safe. It counts only after
+    /// [`Event::ConnectedLocally`], so a relay needs a [`Durable`].
+    SubmittedLocally(String),
     /// The deadline of the current [`Phase`] passed.
     Timeout,
     /// The node is shutting down: close the session as soon as no transaction is open.

@@ -53,6 +53,8 @@ pub struct ServerSession {
     actions: VecDeque<Action>,
     out: BytesMut,
     tls: Option<TlsFacts>,
+    /// Whether the client is a program on this machine.
+    is_local: bool,
     /// The session's line ending, or `None` if the next command line decides it.
     line_end: Option<LineEnd>,
     helo: Option<String>,
@@ -116,6 +118,7 @@ impl ServerSession {
             actions: VecDeque::new(),
             out: BytesMut::new(),
             tls: None,
+            is_local: false,
             line_end: Some(LineEnd::CrLf),
             helo: None,
             is_plain_smtp: false,
@@ -203,7 +206,11 @@ impl ServerSession {
     }
     /// Returns whether the client has yet to start TLS, or to authenticate where that is required.
     pub fn is_early(&self) -> bool {
-        self.tls.is_none() || self.unauthenticated()
+        self.needs_tls() || self.unauthenticated()
+    }
+
+    fn needs_tls(&self) -> bool {
+        self.tls.is_none() && !self.is_local
     }
 
     /// Returns what the session is waiting for.
@@ -257,6 +264,13 @@ impl ServerSession {
                 let greeting = format!("220 {} ESMTP Sealane\r\n", self.config.hostname);
                 self.out.extend_from_slice(greeting.as_bytes());
             }
+            Event::ConnectedLocally => {
+                self.is_local = true;
+                self.line_end = None;
+                self.needs_qualified_addresses = false;
+                self.default_domain = DomainName::parse("localhost").ok();
+                self.handle(Event::Connected(None));
+            }
             Event::EarlyTalker => self.reject_early_talker(),
             Event::TlsEstablished(facts) => {
                 // Discard everything that was learnt before TLS (RFC 3207 section 4.2).
@@ -296,6 +310,11 @@ impl ServerSession {
             Event::Auth(outcome) => self.auth_done(outcome),
             Event::Verdict(verdict) => self.verdict(verdict),
             Event::Body(outcome) => self.body_done(outcome),
+            Event::SubmittedLocally(text) => {
+                if self.is_local && matches!(self.state, State::Waiting(DriverRequest::Body)) {
+                    self.accept_message(&text);
+                }
+            }
             Event::Timeout => {
                 let text = format!("{} timeout, closing", self.config.hostname);
                 let mut reply = Reply::new(421, (4, 4, 2), text);
@@ -491,11 +510,11 @@ impl ServerSession {
             self.send_reply(554, (5, 5, 0), "This is not HTTP, closing");
             return self.close();
         }
-        if self.tls.is_none() && !["EHLO", "NOOP", "STARTTLS", "QUIT"].contains(&verb.as_str()) {
+        if self.needs_tls() && !["EHLO", "NOOP", "STARTTLS", "QUIT"].contains(&verb.as_str()) {
             let (code, enhanced, text) = STARTTLS_REQUIRED;
             return self.error(code, enhanced, text);
         }
-        if self.tls.is_some() && verb == "BDAT" {
+        if verb == "BDAT" {
             // Handle BDAT before the checks below: even a rejected chunk must be skipped, so that
             // its bytes are not parsed as commands.
             return self.begin_chunk(argument);
@@ -521,6 +540,7 @@ impl ServerSession {
         match verb.as_str() {
             "EHLO" => self.ehlo(argument, true),
             "HELO" => self.ehlo(argument, false),
+            "STARTTLS" | "AUTH" if self.is_local => self.error(502, (5, 5, 1), "Not needed on this machine"),
             "STARTTLS" => self.starttls(argument),
             "AUTH" => self.auth(argument),
             "MAIL" => self.mail(argument),
@@ -574,7 +594,7 @@ impl ServerSession {
             return self.reply(&Reply::bare(250, host));
         }
         let mut lines = vec![host];
-        if self.tls.is_none() {
+        if self.needs_tls() {
             lines.push("STARTTLS".into());
         }
         lines.push("PIPELINING".into());

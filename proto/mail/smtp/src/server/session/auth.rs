@@ -20,7 +20,7 @@ impl ServerSession {
     /// Returns whether AUTH is available. A client in a trusted network does not need it, but may
     /// still authenticate as a specific user.
     pub(super) fn may_authenticate(&self) -> bool {
-        self.config.listener.needs_auth() && self.submitter.is_none()
+        self.config.listener.needs_auth() && self.submitter.is_none() && !self.is_local
     }
 
     /// Returns the AUTH line of the EHLO reply.

@@ -215,14 +215,20 @@ impl ServerSession {
         }
         self.state = State::Command;
         match outcome {
-            BodyOutcome::Durable(d) => {
-                self.errors = 0;
-                self.idle_commands = 0;
-                self.send_reply(250, (2, 0, 0), &format!("Accepted {}", d.id()));
+            BodyOutcome::Durable(d) => self.accept_message(&format!("Accepted {}", d.id())),
+            BodyOutcome::Reply(r) => {
+                self.reply(&r);
+                self.reset();
             }
-            BodyOutcome::Reply(r) => self.reply(&r),
-            BodyOutcome::Unknown => return self.close(),
+            BodyOutcome::Unknown => self.close(),
         }
+    }
+
+    pub(super) fn accept_message(&mut self, text: &str) {
+        self.state = State::Command;
+        self.errors = 0;
+        self.idle_commands = 0;
+        self.send_reply(250, (2, 0, 0), text);
         self.reset();
     }
 
