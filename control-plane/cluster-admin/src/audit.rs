@@ -12,6 +12,7 @@ impl Cluster {
         let holders = survey.holders();
         let gaps = survey.gaps(&[], holders.keys().copied());
         let mut records = Vec::new();
+        let mut omitted = 0;
         for (group, node) in holders {
             let client = AdminClient::new(node.channel.clone());
             let mut client = client.max_decoding_message_size(MAX_RESPONSE_BYTES);
@@ -24,15 +25,15 @@ impl Cluster {
                 let Some(last) = entries.last() else { break };
                 after = last.index;
                 records.extend(entries.into_iter().map(|entry| Record { group, entry: Some(entry) }));
-                keep_latest(&mut records, limit);
+                omitted += keep_latest(&mut records, limit);
             }
         }
-        Ok(v1::AuditTrail { records, gaps: Some(gaps) })
+        Ok(v1::AuditTrail { records, gaps: Some(gaps), omitted })
     }
 }
 
-/// Sorts the records by time, and drops all but the last `limit`.
-fn keep_latest(records: &mut Vec<Record>, limit: usize) {
+/// Sorts the records by time, and drops all but the last `limit`. Returns how many it has dropped.
+fn keep_latest(records: &mut Vec<Record>, limit: usize) -> u64 {
     records.sort_by_key(|r| r.entry.as_ref().map(|e| (e.at_ms, r.group, e.index)));
-    records.drain(..records.len().saturating_sub(limit));
+    records.drain(..records.len().saturating_sub(limit)).count() as u64
 }

@@ -277,7 +277,7 @@ pub fn warm_ups(t: &impl ReadTables, domain: &str, now_ms: u64) -> Result<Vec<v1
 }
 
 /// Returns the clients that were refused for lack of usable TLS, most recent first.
-pub fn tls_refusals(t: &impl ReadTables, now_ms: u64) -> Result<Vec<v1::TlsRefusal>, TableError> {
+pub fn tls_refusals(t: &impl ReadTables, now_ms: u64) -> Result<v1::ListTlsRefusalsReply, TableError> {
     tls_refusals::latest(t, now_ms)
 }
 
@@ -296,7 +296,7 @@ pub use reports::dmarc::received::page as received_dmarc_reports;
 
 /// Returns the TLS reports received about `domain`, oldest first. An empty `domain` selects all
 /// domains, sorted by name.
-pub fn received_tls_reports(t: &impl ReadTables, domain: &str) -> Result<Vec<v1::ReceivedTlsReport>, TableError> {
+pub fn received_tls_reports(t: &impl ReadTables, domain: &str) -> Result<v1::ListTlsReportsReply, TableError> {
     let (start, end) = if domain.is_empty() {
         (Vec::new(), Vec::new())
     } else {
@@ -304,15 +304,16 @@ pub fn received_tls_reports(t: &impl ReadTables, domain: &str) -> Result<Vec<v1:
         let end = prefix_end(&prefix);
         (prefix, end)
     };
-    let rows = t.scan(Table::TlsReceived, &start, &end, MAX_TLS_REPORTS)?;
-    let mut out = Vec::new();
+    let rows = t.scan(Table::TlsReceived, &start, &end, MAX_TLS_REPORTS + 1)?;
+    let mut reply = v1::ListTlsReportsReply::default();
     let mut bytes = 0;
     for (_, value) in rows {
         bytes += value.len();
-        if bytes > MAX_TLS_REPORT_BYTES {
+        if bytes > MAX_TLS_REPORT_BYTES || reply.reports.len() == MAX_TLS_REPORTS {
+            reply.more = true;
             break;
         }
-        out.push(decode(Table::TlsReceived, value)?);
+        reply.reports.push(decode(Table::TlsReceived, value)?);
     }
-    Ok(out)
+    Ok(reply)
 }

@@ -42,3 +42,5 @@ pub const BODY_CHECKSUM: u32 = 18;
 pub const MONITORING: u32 = 19;
 /// The recipients of a revoked lease can be given a pause, after which they are tried alone.
 pub const TRIES_ALONE: u32 = 19;
+/// A received TLS report no longer replaces another one of the same organisation and day.
+pub const SEVERAL_TLS_REPORTS: u32 = 19;

@@ -2,6 +2,7 @@
 use crate::v1::{self, ReportKind, unread_reports::Cause};
 use prost::Message;
 use sealane_types::{day_of, is_within};
+use sha2::{Digest, Sha256};
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
@@ -88,11 +89,32 @@ impl v1::ReceivedDmarcReport {
         day_of(self.begin_s.midpoint(self.end_s).saturating_mul(1000))
     }
 
-    /// Whether this is `other` sent again. Some reporters use one id on several days, or for
-    /// several domains.
+    /// Returns the report with its `digest`. This must come before any [`compact`].
+    #[must_use]
+    pub fn with_digest(self) -> Self {
+        let mut digest = Sha256::new();
+        for row in join(self.rows.iter().cloned()) {
+            digest.update(row.encode_length_delimited_to_vec());
+        }
+        Self { digest: digest.finalize().to_vec().into(), ..self }
+    }
+
+    /// Whether this is `other` sent again. Some reporters use one id on several days or for several domains, and rspamd
+    /// uses one for all parts of a large report. Before cluster version 19, reports had no digest.
     pub fn repeats(&self, other: &Self) -> bool {
+        let has_same_rows = self.digest.is_empty()
+            || self.digest == other.digest
+            || (other.digest.is_empty() && messages(&self.rows) == messages(&other.rows));
         (&self.report_id, &self.organization, &self.domain) == (&other.report_id, &other.organization, &other.domain)
             && self.day() == other.day()
+            && has_same_rows
+    }
+}
+
+impl v1::ReceivedTlsReport {
+    /// Returns the SHA-256 of all that is kept of the report.
+    pub fn digest(&self) -> [u8; 32] {
+        Sha256::digest(self.encode_to_vec()).into()
     }
 }
 

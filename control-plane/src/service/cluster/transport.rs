@@ -129,8 +129,7 @@ impl Transport for TransportRpc {
         request: Request<v1::ListTlsReportsRequest>,
     ) -> Result<Response<v1::ListTlsReportsReply>, Status> {
         let domain = request.into_inner().domain;
-        let reports = self.groups.meta().read(|meta| queries::received_tls_reports(meta, &domain))?;
-        Ok(Response::new(v1::ListTlsReportsReply { reports }))
+        Ok(Response::new(self.groups.meta().read(|meta| queries::received_tls_reports(meta, &domain))?))
     }
 
     async fn list_dmarc_reports(
@@ -159,8 +158,7 @@ impl Transport for TransportRpc {
         _request: Request<v1::ListTlsRefusalsRequest>,
     ) -> Result<Response<v1::ListTlsRefusalsReply>, Status> {
         let now = self.groups.clock().wall_ms();
-        let clients = self.groups.meta().read(|meta| queries::tls_refusals(meta, now))?;
-        Ok(Response::new(v1::ListTlsRefusalsReply { clients }))
+        Ok(Response::new(self.groups.meta().read(|meta| queries::tls_refusals(meta, now))?))
     }
 
     async fn count_warm_up(

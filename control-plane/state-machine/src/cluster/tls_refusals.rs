@@ -98,10 +98,11 @@ fn tidy<T: WriteTables>(s: &mut ApplyContext<'_, T>) -> Result<(), TableError> {
 }
 
 /// Returns the clients that have not expired, most recent first.
-pub(crate) fn latest(t: &impl ReadTables, now: u64) -> Result<Vec<v1::TlsRefusal>, TableError> {
+pub(crate) fn latest(t: &impl ReadTables, now: u64) -> Result<v1::ListTlsRefusalsReply, TableError> {
     let mut clients = all(t)?;
     clients.retain(|client| !is_over(client, now));
     clients.sort_by_key(|client| std::cmp::Reverse(client.last_ms));
+    let omitted = clients.len().saturating_sub(MAX_QUERY_ROWS) as u64;
     clients.truncate(MAX_QUERY_ROWS);
-    Ok(clients)
+    Ok(v1::ListTlsRefusalsReply { clients, omitted })
 }

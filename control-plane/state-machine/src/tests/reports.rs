@@ -112,7 +112,7 @@ fn reports_of_others_are_kept_for_thirty_days() {
     log.now += DAY;
     assert!(add(&mut log, 100, "b"));
     let about = |domain| {
-        let reports = queries::received_tls_reports(&log.tables, domain).unwrap();
+        let reports = queries::received_tls_reports(&log.tables, domain).unwrap().reports;
         reports.iter().map(|r| r.day).collect::<Vec<_>>()
     };
     assert_eq!(about("a.example"), [99, 100]);

@@ -35,7 +35,7 @@ fn a_client_is_one_from_its_first_attempt_until_a_month_after_its_last() {
     assert_eq!(note(&mut log, received), 2);
     log.now += DAY;
     assert_eq!(note(&mut log, vec![client("192.0.2.2", "")]), 1);
-    let listed = queries::tls_refusals(&log.tables, log.now).unwrap();
+    let listed = queries::tls_refusals(&log.tables, log.now).unwrap().clients;
     assert_eq!(listed[0].network, "192.0.2.2");
     let expected = v1::TlsRefusal {
         connections: 5,
@@ -47,7 +47,7 @@ fn a_client_is_one_from_its_first_attempt_until_a_month_after_its_last() {
     assert_eq!(listed[1..], [expected]);
 
     log.now = 132 * DAY;
-    let listed = queries::tls_refusals(&log.tables, log.now).unwrap();
+    let listed = queries::tls_refusals(&log.tables, log.now).unwrap().clients;
     assert_eq!(listed.len(), 1);
     note(&mut log, Vec::new());
     let rows = log.tables.scan(Table::TlsRefusal, b"", b"", 10).unwrap();
@@ -67,6 +67,6 @@ fn clients_without_a_sender_are_evicted_first() {
     assert!((4_500..=5_000).contains(&rows.len()), "{}", rows.len());
     let kept = log.tables.get(Table::TlsRefusal, b"192.0.2.1").unwrap();
     assert!(kept.is_some());
-    let listed = queries::tls_refusals(&log.tables, log.now).unwrap();
+    let listed = queries::tls_refusals(&log.tables, log.now).unwrap().clients;
     assert!(listed.len() == 1_000 && listed[0].network.starts_with("10.7."));
 }

@@ -10,11 +10,11 @@ use sealane_wire::v1::{self, transport_client::TransportClient};
 const MAX_REFUSALS_BYTES: usize = 16 << 20;
 
 /// Returns the clients that were refused in the last 30 days because they lack working TLS.
-pub async fn refusals(cluster: &Cluster) -> Result<Vec<v1::TlsRefusal>, CallError> {
+pub async fn refusals(cluster: &Cluster) -> Result<v1::ListTlsRefusalsReply, CallError> {
     let reply = cluster.ask_first(|channel| async move {
         let client = TransportClient::new(channel);
         let mut client = client.max_decoding_message_size(MAX_REFUSALS_BYTES);
         client.list_tls_refusals(v1::ListTlsRefusalsRequest {}).await
     });
-    Ok(reply.await?.clients)
+    reply.await
 }

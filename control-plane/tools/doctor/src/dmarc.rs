@@ -5,6 +5,7 @@ use super::{
     look_ups::{DEADLINE, run_until},
     ok,
 };
+use crate::finding::at_most;
 use futures_util::FutureExt;
 use sealane_admin_client::{
     Count,
@@ -142,5 +143,5 @@ fn evaluate(summary: &Summary) -> Vec<Finding> {
         advise(SUBJECT, text, "publish what `sealane dns records` prints; `sealane dmarc report` has the details")
     };
     let failing = summary.sources.iter().filter(|s| s.is_own && !s.passes);
-    failing.take(MAX_WARNINGS).map(warning).collect()
+    at_most(MAX_WARNINGS, failing.map(warning))
 }

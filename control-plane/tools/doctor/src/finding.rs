@@ -111,6 +111,17 @@ pub fn fail(subject: &str, text: impl Into<String>, help: impl Into<String>) -> 
     Finding { severity: Severity::Fail, help: help.into(), ..ok(subject, text) }
 }
 
+/// Returns the first `max` findings, and one that counts the others.
+pub(crate) fn at_most(max: usize, findings: impl IntoIterator<Item = Finding>) -> Vec<Finding> {
+    let mut all = Vec::from_iter(findings);
+    let more = all.len().saturating_sub(max);
+    all.truncate(max + 1);
+    if let Some(last) = all.get_mut(max) {
+        (last.text, last.instance) = (format!("and {more} more of this kind"), "more".to_owned());
+    }
+    all
+}
+
 /// Returns "1 message is" or such as "2 messages are".
 pub fn messages_are(count: u64) -> String {
     if count == 1 { "1 message is".to_owned() } else { format!("{count} messages are") }

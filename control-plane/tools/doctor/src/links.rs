@@ -2,6 +2,7 @@
 //!
 //! Leaders move and requests take detours to get round a missing link, so nothing else would show it.
 use super::{Finding, fail, relay_health::printable, warn};
+use crate::finding::at_most;
 use sealane_admin_client::replicas::node_name;
 use sealane_cluster_admin::{PeerReports, Reachability};
 use sealane_wire::v1::{self, node_info::Kind};
@@ -51,7 +52,7 @@ fn missing_links(nodes: &[v1::NodeInfo], peers: &PeerReports, relays: &[v1::Rela
         warn("link", text, "check the firewalls, routes and name resolution between these two machines")
             .about(format!("{from} to {}", to.name))
     };
-    links.into_iter().take(MAX_LISTED_LINKS).map(finding).collect()
+    at_most(MAX_LISTED_LINKS, links.into_iter().map(finding))
 }
 
 #[cfg(test)]

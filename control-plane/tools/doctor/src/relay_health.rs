@@ -2,6 +2,7 @@
 //!
 //! The findings are warnings. Older relays and nodes have no reports, and cause no findings.
 use super::{Concern, Finding, advise, fail, ok, runbook, under, warn};
+use crate::finding::at_most;
 use sealane_cluster_admin::{Cluster, NODE_TIMEOUT};
 use sealane_types::sanitize;
 use sealane_wire::v1::{self, relay_health_client::RelayHealthClient, relay_report::Dnssec};
@@ -102,7 +103,7 @@ pub(super) fn issuers(reports: &[v1::RelayReport]) -> Vec<Finding> {
         let text = format!("{issuer}: {relay} cannot load its keys, so logins with new ones fail: {cause:?}");
         warn("token issuer", text, "repair the issuer's server, or correct `login.issuers.keys`").about(issuer)
     };
-    by_issuer.into_values().take(MAX_LISTED_FAILURES).map(finding).collect()
+    at_most(MAX_LISTED_FAILURES, by_issuer.into_values().map(finding))
 }
 
 fn callouts(reports: &[v1::RelayReport]) -> Vec<Finding> {
@@ -116,7 +117,7 @@ fn callouts(reports: &[v1::RelayReport]) -> Vec<Finding> {
         );
         warn("callout", text, "repair the mailbox server, or list the recipients in that document").about(document)
     };
-    by_document.into_iter().take(MAX_LISTED_FAILURES).map(finding).collect()
+    at_most(MAX_LISTED_FAILURES, by_document.into_iter().map(finding))
 }
 
 fn hooks(reports: &[v1::RelayReport]) -> Vec<Finding> {
@@ -128,11 +129,11 @@ fn hooks(reports: &[v1::RelayReport]) -> Vec<Finding> {
         }
     }
     let mut all = Vec::new();
-    for ((hook, fails_open), (cause, relays)) in by_hook.into_iter().take(MAX_LISTED_FAILURES) {
+    for ((hook, fails_open), (cause, relays)) in by_hook {
         let failure = format!("the latest call failed at {} with {:?}", named(&relays), printable(cause));
         all.push(hook_failure(&printable(hook), &failure, fails_open));
     }
-    all
+    at_most(MAX_LISTED_FAILURES, all)
 }
 
 fn directories(reports: &[v1::RelayReport]) -> Vec<Finding> {
@@ -145,7 +146,7 @@ fn directories(reports: &[v1::RelayReport]) -> Vec<Finding> {
         }
     }
     let mut all = Vec::new();
-    for (failure, relays) in by_failure.iter().take(MAX_LISTED_FAILURES) {
+    for (failure, relays) in &by_failure {
         let [directory, server, cause] = failure.map(printable);
         let what = match server.as_str() {
             "" => "the latest look-up".to_owned(),
@@ -156,10 +157,7 @@ fn directories(reports: &[v1::RelayReport]) -> Vec<Finding> {
         let help = "repair the server, or correct the document: mail and logins that get no answer are deferred";
         all.push(warn(SUBJECT, text, help).about(directory));
     }
-    if by_failure.len() > MAX_LISTED_FAILURES {
-        all.push(warn(SUBJECT, "there are more failures", "read the logs of the relay nodes"));
-    }
-    all
+    at_most(MAX_LISTED_FAILURES, all)
 }
 
 #[cfg(test)]

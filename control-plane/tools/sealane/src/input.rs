@@ -16,3 +16,12 @@ pub(crate) fn read(path: &Path, max_bytes: usize) -> anyhow::Result<Vec<u8>> {
     ensure!(bytes.len() <= max_bytes, "{}: is longer than {} MiB", named(), max_bytes >> 20);
     Ok(bytes)
 }
+
+/// Returns all values, or else the first error. Further errors are printed, so that one run names every bad input.
+pub(crate) fn all<T>(results: impl IntoIterator<Item = anyhow::Result<T>>) -> anyhow::Result<Vec<T>> {
+    let (values, errors): (Vec<_>, Vec<_>) = results.into_iter().partition(Result::is_ok);
+    for further in errors.iter().skip(1).filter_map(|result| result.as_ref().err()) {
+        eprintln!("sealane: {further:#}");
+    }
+    errors.into_iter().chain(values).collect()
+}

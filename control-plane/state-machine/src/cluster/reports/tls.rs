@@ -1,11 +1,13 @@
 //! The contents of TLS reports (RFC 8460): the sums of sessions, and the reports that others send.
 use super::{counted, is_domain, key};
 use crate::{
+    cluster_version::reached,
     records::{get, prefix_end, put},
     step::{ApplyContext, refused},
     tables::{ReadTables, Table, TableError, WriteTables},
 };
 use sealane_records::{
+    gates,
     reports::RETENTION_DAYS,
     v1::{self, command_reply::Result as Answer},
 };
@@ -102,8 +104,7 @@ fn add_failures(to: &mut Vec<v1::TlsFailures>, more: v1::TlsFailures) {
     }
 }
 
-/// Stores a received report about one of our domains. A second report for the same day and
-/// organisation replaces the first.
+/// Stores a received report about one of our domains. One that is sent again counts once.
 pub(super) fn keep<T: WriteTables>(
     s: &mut ApplyContext<'_, T>,
     report: v1::ReceivedTlsReport,
@@ -119,7 +120,12 @@ pub(super) fn keep<T: WriteTables>(
         s.tables.delete(Table::TlsReceived, &old);
     }
     let all = s.tables.scan(Table::TlsReceived, &prefix, &prefix_end(&prefix), MAX_RECEIVED_REPORTS)?;
-    let key = [&row(report.day)[..], report.organization.as_bytes()].concat();
+    let mut key = [&row(report.day)[..], report.organization.as_bytes()].concat();
+    let first: Option<v1::ReceivedTlsReport> = get(s.tables, Table::TlsReceived, &key)?;
+    if first.is_some_and(|first| first != report) && reached(s.tables)? >= gates::SEVERAL_TLS_REPORTS {
+        key.push(0);
+        key.extend(report.digest());
+    }
     if all.len() >= MAX_RECEIVED_REPORTS && all.iter().all(|(known, _)| *known != key) {
         return Ok(refused("report", "there are too many about this domain"));
     }

@@ -158,9 +158,11 @@ impl Summary {
             periods.extend(day.reports.iter().map(period));
         }
         periods.sort_unstable();
+        // The parts of one report share its period and its id.
+        periods.dedup_by(|a, b| a == b && !a.3.is_empty());
         for series in periods.chunk_by(|a, b| a.0 == b.0) {
             let mut covered = 0;
-            for &([reporter, ..], begin, end) in series {
+            for &([reporter, ..], begin, end, _) in series {
                 self.reporter(reporter).overlapping += u64::from(begin < covered);
                 covered = covered.max(end);
             }
@@ -196,9 +198,9 @@ impl Summary {
     }
 }
 
-/// Returns the series to which a report belongs, and its period.
-fn period_of<'a>(reporter: &'a str, report: &'a v1::ReceivedDmarcReport) -> ([&'a str; 3], u64, u64) {
-    ([reporter, &report.organization, &report.domain], report.begin_s, report.end_s)
+/// Returns the series to which a report belongs, its period and its id.
+fn period_of<'a>(reporter: &'a str, report: &'a v1::ReceivedDmarcReport) -> ([&'a str; 3], u64, u64, &'a str) {
+    ([reporter, &report.organization, &report.domain], report.begin_s, report.end_s, &report.report_id)
 }
 
 #[cfg(test)]

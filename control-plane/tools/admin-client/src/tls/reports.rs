@@ -8,7 +8,7 @@ use sealane_wire::v1::{self, tls_policy_sessions::PolicyType, transport_client::
 const MAX_FAILURE_TYPES: usize = 3;
 
 /// Returns the reports of the last 30 days, about one domain or about all.
-pub async fn list(cluster: &Cluster, domain: Option<&str>) -> Result<Vec<v1::ReceivedTlsReport>, CallError> {
+pub async fn list(cluster: &Cluster, domain: Option<&str>) -> Result<v1::ListTlsReportsReply, CallError> {
     let domain = domain.map(|d| {
         let key = sealane_policy::stored_key(&format!("Domain/{d}"));
         key.trim_start_matches("Domain/").to_ascii_lowercase()
@@ -18,7 +18,7 @@ pub async fn list(cluster: &Cluster, domain: Option<&str>) -> Result<Vec<v1::Rec
         let request = request.clone();
         async move { TransportClient::new(channel).list_tls_reports(request).await }
     });
-    Ok(reply.await?.reports)
+    reply.await
 }
 
 /// Formats the day of a report, which is counted from 1970, such as "2024-10-04".

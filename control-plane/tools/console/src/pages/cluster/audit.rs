@@ -101,7 +101,7 @@ mod tests {
                 ..Default::default()
             }),
         };
-        let trail = v1::AuditTrail { records: (0..120).map(record).collect(), gaps: None };
+        let trail = v1::AuditTrail { records: (0..120).map(record).collect(), ..Default::default() };
         AuditPage::new(trail, Search { q: q.into(), skip })
     }
 

@@ -16,6 +16,7 @@ pub(super) struct RefusalsPage {
     words: String,
     rows: Vec<Row>,
     paging: Paging,
+    omitted: u64,
 }
 
 struct Row {
@@ -26,7 +27,8 @@ struct Row {
 
 impl RefusalsPage {
     /// Lists the clients that match, the latest first.
-    pub(super) fn new(mut clients: Vec<v1::TlsRefusal>, search: Search) -> Self {
+    pub(super) fn new(reply: v1::ListTlsRefusalsReply, search: Search) -> Self {
+        let v1::ListTlsRefusalsReply { mut clients, omitted } = reply;
         let is_match = matcher(&search.q);
         clients.retain(|c| is_match(&c.network) || is_match(&c.helo) || is_match(&c.sender));
         clients.sort_by_key(|client| Reverse(client.last_ms));
@@ -36,7 +38,7 @@ impl RefusalsPage {
             last: Time::from_ms(client.last_ms),
             client,
         });
-        Self { words: search.q, rows: rows.collect(), paging }
+        Self { words: search.q, rows: rows.collect(), paging, omitted }
     }
 }
 
@@ -48,7 +50,8 @@ mod tests {
     fn the_search_ignores_case_and_a_client_s_name_stays_text() {
         let client = |helo: &str| v1::TlsRefusal { helo: helo.to_owned(), ..Default::default() };
         let search = Search { q: "PRINTER".to_owned(), ..Search::default() };
-        let page = RefusalsPage::new(vec![client("<script>Printer"), client("fax")], search);
+        let clients = vec![client("<script>Printer"), client("fax")];
+        let page = RefusalsPage::new(v1::ListTlsRefusalsReply { clients, omitted: 0 }, search);
         assert_eq!(page.rows.len(), 1);
         assert!(!page.to_string().contains("<script>"));
     }

@@ -17,6 +17,7 @@ pub(super) struct ReportsPage {
     words: String,
     rows: Vec<Row>,
     paging: Paging,
+    more: bool,
 }
 
 /// The sessions of one report to which one policy applied.
@@ -33,13 +34,14 @@ struct Row {
 
 impl ReportsPage {
     /// Lists the reports that match, the latest first.
-    pub(super) fn new(mut reports: Vec<v1::ReceivedTlsReport>, search: Search) -> Self {
+    pub(super) fn new(reply: v1::ListTlsReportsReply, search: Search) -> Self {
+        let v1::ListTlsReportsReply { mut reports, more } = reply;
         reports.sort_by_key(|report| Reverse(report.day));
         let mut rows: Vec<Row> = reports.iter().flat_map(rows_of).collect();
         let is_match = matcher(&search.q);
         rows.retain(|row| is_match(&row.domain) || is_match(&row.reporter));
         let paging = Paging::cut(&mut rows, search.page, PATH, &[("q", search.q.as_str())]);
-        Self { words: search.q, rows, paging }
+        Self { words: search.q, rows, paging, more }
     }
 }
 

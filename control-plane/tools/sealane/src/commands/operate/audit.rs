@@ -20,11 +20,14 @@ pub(crate) struct AuditArgs {
 pub(crate) async fn run(args: &AuditArgs, connection: &Connection, output: Output) -> anyhow::Result<()> {
     let trail = connection.cluster().await?.audit_trail(args.limit).await?;
     report_gaps(trail.gaps.as_ref());
+    if trail.omitted > 0 {
+        eprintln!("earlier records that are not listed: {}; --limit shows more", trail.omitted);
+    }
     let all: Vec<_> = trail.records.into_iter().filter_map(|r| Some((r.group, r.entry?))).collect();
     let records = all.iter().map(|(group, e)| {
         json!({ "at": date(e.at_ms), "actor": e.actor, "action": e.action, "detail": e.detail, "group": group })
     });
-    let value = json!({ "records": records.collect::<Vec<_>>() });
+    let value = json!({ "records": records.collect::<Vec<_>>(), "omitted": trail.omitted });
     let value = with_missing_shards(value, trail.gaps.as_ref());
     print(output, &value, || {
         let mut t = table(&["AT", "WHO", "WHAT", "DETAIL"]);

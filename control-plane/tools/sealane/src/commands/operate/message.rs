@@ -7,7 +7,7 @@ mod refusal;
 
 use crate::{
     Connection, Output,
-    connect::report_gaps,
+    connect::{missing_shards, report_gaps},
     output::{date, last_reply, print, table},
 };
 use anyhow::bail;
@@ -77,7 +77,9 @@ pub(crate) async fn run(command: MessageCommand, connection: &Connection, output
         refusal::show(record, output);
         return Ok(());
     }
-    if found.messages.is_empty() {
+    if found.messages.is_empty() && !missing_shards(found.gaps.as_ref()).is_empty() {
+        bail!("{id} is not known to the shards that answer, but a missing one may have it");
+    } else if found.messages.is_empty() {
         bail!("{id} is not known: it was never accepted, or its history has expired (history.keep, history.messages)");
     }
     let value = json!({

@@ -72,9 +72,12 @@ pub(crate) async fn run(
     };
     let entries = connection.entries()?;
     let reports = list(&entries, domain.as_deref()).await;
-    let reports = reports.map_err(call_error)?;
+    let v1::ListTlsReportsReply { reports, more } = reports.map_err(call_error)?;
+    if more {
+        eprintln!("warning: further reports did not fit, about later domains or days: name one domain");
+    }
     let value: Vec<Value> = reports.iter().map(as_json).collect();
-    print(output, &json!({ "reports": value }), || {
+    print(output, &json!({ "reports": value, "more": more }), || {
         let mut t = table(&["DAY", "DOMAIN", "FROM", "POLICY", "GOOD", "FAILED", "CAUSES"]);
         for report in &reports {
             let sessions = report.sessions.clone().unwrap_or_default();

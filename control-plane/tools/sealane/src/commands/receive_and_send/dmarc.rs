@@ -2,6 +2,7 @@
 use crate::{
     Connection, Output,
     connect::call_error,
+    input,
     output::{print, table},
 };
 use anyhow::{Context, ensure};
@@ -84,8 +85,17 @@ pub(crate) async fn run(
         }
         days = received.days;
     }
+    let mut faults = Vec::new();
     for path in &args.file {
-        read_file(path, &mut days).with_context(|| path.display().to_string())?;
+        for report in read_file(path) {
+            match report.with_context(|| path.display().to_string()) {
+                Ok(report) => add_report(report, &mut days),
+                Err(fault) => faults.push(fault),
+            }
+        }
+    }
+    if days.is_empty() {
+        input::all(faults.drain(..).map(Err::<(), _>))?;
     }
     if let Some(domain) = &args.domain {
         keep_domain(&mut days, domain);
@@ -103,7 +113,10 @@ pub(crate) async fn run(
         eprintln!("warning: {note}");
     }
     print(output, &as_json(&summary), || as_text(&summary, knows_relays, is_filtered));
-    Ok(())
+    let count = faults.len();
+    input::all(faults.into_iter().map(Err::<(), _>))
+        .map(drop)
+        .with_context(|| format!("reports that are not counted: {count}"))
 }
 
 fn listed(sources: &mut [Source]) -> &mut [Source] {
@@ -111,24 +124,27 @@ fn listed(sources: &mut [Source]) -> &mut [Source] {
     &mut sources[..length]
 }
 
-/// Adds the reports in a file that are not in `days` yet. Their reporter is the name that they give.
-fn read_file(path: &Path, days: &mut Vec<v1::ReceivedDmarcDay>) -> anyhow::Result<()> {
-    let mut content = Vec::new();
-    let size = File::open(path)?.take(MAX_FILE_BYTES + 1).read_to_end(&mut content)?;
-    ensure!(size as u64 <= MAX_FILE_BYTES, "it is larger than {} MiB", MAX_FILE_BYTES >> 20);
-    for report in sealane_reports::dmarc::read_file(&content) {
-        let report = report?;
-        if !days.iter().flat_map(|day| &day.reports).any(|known| report.repeats(known)) {
-            days.push(v1::ReceivedDmarcDay {
-                day: report.day(),
-                domain: report.domain.clone(),
-                reporter: report.organization.clone(),
-                reports: vec![report],
-                unread: Vec::new(),
-            });
-        }
+fn read_file(path: &Path) -> Vec<anyhow::Result<v1::ReceivedDmarcReport>> {
+    let read = || {
+        let mut content = Vec::new();
+        let size = File::open(path)?.take(MAX_FILE_BYTES + 1).read_to_end(&mut content)?;
+        ensure!(size as u64 <= MAX_FILE_BYTES, "it is larger than {} MiB", MAX_FILE_BYTES >> 20);
+        Ok(sealane_reports::dmarc::read_file(&content))
+    };
+    read().map_or_else(|fault| vec![Err(fault)], |reports| reports.into_iter().map(|report| Ok(report?)).collect())
+}
+
+/// Adds a report from a file, unless it is in `days` already. Its reporter is the name that it gives.
+fn add_report(report: v1::ReceivedDmarcReport, days: &mut Vec<v1::ReceivedDmarcDay>) {
+    if !days.iter().flat_map(|day| &day.reports).any(|known| report.repeats(known)) {
+        days.push(v1::ReceivedDmarcDay {
+            day: report.day(),
+            domain: report.domain.clone(),
+            reporter: report.organization.clone(),
+            reports: vec![report],
+            unread: Vec::new(),
+        });
     }
-    Ok(())
 }
 
 fn as_json(summary: &Summary) -> Value {

@@ -140,6 +140,7 @@ pub(super) async fn run(args: ListArgs, connection: &Connection, output: Output)
     let value = json!({
         "totalWaiting": total,
         "messages": reply.messages.iter().map(message_json).collect::<Vec<_>>(),
+        "limitReached": reply.messages.len() >= limit,
     });
     let value = with_missing_shards(value, reply.gaps.as_ref());
     print(output, &value, || {

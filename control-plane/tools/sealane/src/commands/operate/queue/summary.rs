@@ -60,6 +60,7 @@ pub(super) async fn run(args: &SummaryArgs, connection: &Connection, output: Out
         let value = json!({
             "waiting": summary.waiting,
             "destinations": destinations.collect::<Vec<_>>(),
+            "totalDestinations": summary.total_destinations,
         });
         let value = with_missing_shards(value, summary.gaps.as_ref());
         print(output, &value, || format_text(&summary));

@@ -42,8 +42,10 @@ pub(super) fn run(args: &ImportArgs, asked: Option<Output>) -> anyhow::Result<()
     let mut password = args.password_file.as_deref().map(first_line).transpose()?;
     let default = args.default.iter().map(|file| (file, true));
     let mut entries = Vec::new();
-    for (file, is_default) in default.chain(args.files.iter().map(|file| (file, false))) {
-        for key in open(file, &mut password)? {
+    let files = default.chain(args.files.iter().map(|file| (file, false)));
+    let opened = crate::input::all(files.map(|(file, is_default)| Ok((file, is_default, open(file, &mut password)?))))?;
+    for (file, is_default, keys) in opened {
+        for key in keys {
             // No From address could choose a certificate that names none.
             let is_default = is_default || key.addresses.is_empty();
             let entry = Entry { file: file.clone(), key, is_default };

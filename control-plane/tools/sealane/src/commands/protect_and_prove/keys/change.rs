@@ -109,10 +109,8 @@ pub(super) async fn add(
     output: Output,
 ) -> anyhow::Result<()> {
     let mut password = password_file.map(import::first_line).transpose()?;
-    let mut keys = Vec::new();
-    for file in files {
-        keys.extend(import::open(file, &mut password)?.into_iter().map(|key| (file, key)));
-    }
+    let opened = crate::input::all(files.iter().map(|file| Ok((file, import::open(file, &mut password)?))))?;
+    let keys = Vec::from_iter(opened.into_iter().flat_map(|(file, keys)| keys.into_iter().map(move |key| (file, key))));
     let mut warnings = Vec::new();
     let cluster = connection.entries()?;
     let reply = change_policy(&cluster, |current| {

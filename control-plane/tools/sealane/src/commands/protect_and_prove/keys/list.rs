@@ -190,7 +190,9 @@ async fn of_nodes(cluster: &Cluster) -> Vec<Row> {
     let ask = |channel| async move {
         RelayHealthClient::new(channel).list_relay_reports(v1::ListRelayReportsRequest {}).await
     };
-    let reports = cluster.ask_all(NODE_TIMEOUT, ask).await.replies.into_iter().flat_map(|reply| reply.reports);
+    let answers = cluster.ask_all(NODE_TIMEOUT, ask).await;
+    crate::connect::report_unreached(&answers.unreached);
+    let reports = answers.replies.into_iter().flat_map(|reply| reply.reports);
     let relays: BTreeMap<_, _> = reports.map(|report| (report.relay, report.identity_expires_ms)).collect();
     let relays = relays.into_iter().map(|(name, ms)| (name, "relay identity", ms));
     let nodes = cluster

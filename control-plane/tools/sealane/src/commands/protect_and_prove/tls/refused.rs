@@ -43,9 +43,12 @@ fn listed(clients: &[v1::TlsRefusal]) -> String {
 
 pub(crate) async fn run(connection: &Connection, output: Output) -> anyhow::Result<()> {
     let entries = connection.entries()?;
-    let clients = refusals(&entries).await.map_err(call_error)?;
+    let v1::ListTlsRefusalsReply { clients, omitted } = refusals(&entries).await.map_err(call_error)?;
+    if omitted > 0 {
+        eprintln!("warning: earlier clients that are not listed: {omitted}");
+    }
     let value: Vec<Value> = clients.iter().map(as_json).collect();
-    print(output, &json!({ "clients": value }), || listed(&clients));
+    print(output, &json!({ "clients": value, "omitted": omitted }), || listed(&clients));
     Ok(())
 }
 

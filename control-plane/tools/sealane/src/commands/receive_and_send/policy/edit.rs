@@ -17,14 +17,13 @@ use std::{
 pub(super) fn lint(files: &Files, output: Output) -> anyhow::Result<()> {
     let now = now_ms() / 1000;
     let file = files.label();
-    let mut drafts = Vec::new();
-    for (name, text) in files.read()? {
+    let drafts = crate::input::all(files.read()?.into_iter().map(|(name, text)| {
         let draft = Draft::parse(&text, &name)?;
-        for (n, document) in draft.documents().iter().enumerate() {
-            sealane_policy_check::check(document, &[], now).map_err(|e| PolicyError::about(&text, &name, n, &e))?;
-        }
-        drafts.push(draft);
-    }
+        crate::input::all(draft.documents().iter().enumerate().map(|(n, document)| {
+            Ok(sealane_policy_check::check(document, &[], now).map_err(|e| PolicyError::about(&text, &name, n, &e))?)
+        }))?;
+        Ok(draft)
+    }))?;
     let draft = Draft::join(drafts)?.context("no file is given")?;
     let documents = draft.documents();
     sealane_policy::check_size([], documents, &[]).with_context(|| file.clone())?;
