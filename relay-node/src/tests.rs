@@ -2,6 +2,7 @@
 mod asked;
 mod decrypted;
 pub(crate) mod fakes;
+mod forwarder;
 mod generated;
 mod judges;
 mod model;

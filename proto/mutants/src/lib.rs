@@ -120,6 +120,18 @@ pub enum Mutant {
     AcceptsAnyReplyCode = 49,
     /// A relay keeps its policy stream to a node that is cut off from the others.
     FollowsStaleNode = 50,
+    /// `sendmail` replies before the message is synced to the spool.
+    SpoolsWithoutSync = 51,
+    /// `sendmail --retry` does not check the sender again.
+    RetriesUnchecked = 52,
+    /// A forwarder's mail counts as its own automatic reply although it has a sender.
+    SignsReplyWithSender = 53,
+    /// Likewise, although it lacks Auto-Submitted.
+    SignsUnmarkedReply = 54,
+    /// Likewise, although it has a Received field.
+    SignsReceivedReply = 55,
+    /// Likewise, although its author is in no served domain.
+    SignsReplyOfAnyDomain = 56,
 }
 
 /// Whether this process breaks the rule of that [`Mutant`]: never, in a product build.

@@ -5,6 +5,7 @@
 //! list, and a row in ARCHITECTURE.md. What it shares between messages belongs in the `Acceptor`.
 mod access;
 mod authors;
+mod automatic_reply;
 mod budget;
 mod callout;
 mod certified;
@@ -40,6 +41,7 @@ pub(super) use callout::RecipientVerifier;
 pub(super) use check::{Chunk, Context, Message, Needs};
 pub(super) use content::TrustCache;
 pub(crate) use content::trust;
+pub(super) use default_domain::completed as completed_author;
 pub(crate) use flow::with_author;
 pub(crate) use inspector::Inspector;
 pub(super) use relay::rule as admitting_rule;
@@ -155,6 +157,7 @@ ordered_checks! {
     authors: authors::Authors,
     // The plan needs the authors from before all edits.
     given_authors: plan::GivenAuthors,
+    automatic_reply: automatic_reply::AutomaticReply,
     certified: certified::Certified,
     mail_auth: mail_auth::MailAuth,
     postponed_access: access::PostponedRules,

@@ -8,6 +8,7 @@ mod loop_mark;
 mod prefix;
 mod received;
 mod relay_trace;
+mod repair;
 mod scan;
 #[cfg(test)]
 mod tests;
@@ -18,11 +19,11 @@ pub(crate) use loop_mark::LoopMarks;
 pub(super) use prefix::Prefix;
 pub(super) use scan::Field;
 
-use super::{Client, long_lines::LongLines};
+use super::{Client, envelope::Envelope, long_lines::LongLines};
 use bytes::Bytes;
 use filter::HeaderFilter;
+use repair::FieldRepair;
 use scan::HeaderScan;
-use sealane_types::ReversePath;
 use std::sync::Arc;
 
 /// The facts that one pass over a message collects, without keeping its bytes.
@@ -48,10 +49,24 @@ impl Summary {
         }
     }
 
-    /// Makes `scan` end a header that runs into the text, and add a From field with `sender` if there is none.
-    pub(super) fn repair(&mut self, sender: &ReversePath) {
-        let field = sender.mailbox().map(|sender| format!("From: {sender}\r\n"));
-        self.filter.missing_author = Some(field.unwrap_or_default());
+    /// Makes `scan` repair the header of a submitter's own mail, and keep the Bcc field of mail that is only passed on.
+    pub(super) fn adapt_to(&mut self, envelope: &Envelope) {
+        let Some(submitter) = envelope.client.submitter.as_deref() else {
+            return;
+        };
+        let submitters = envelope.policy.submitters();
+        if envelope.trusts_header() {
+            let default_domain = submitters.default_domain(submitter).cloned();
+            self.filter.repair = Some(Box::new(FieldRepair::new(envelope.sender_address(), default_domain)));
+        } else if submitters.only_forwards(submitter) {
+            // Its first recipient has seen that field, and the author's DKIM signature may cover it.
+            self.filter.blind_copies = false;
+        }
+    }
+
+    /// Returns the From field that the repair has replaced, or nothing.
+    pub(super) fn replaced_author(&self) -> &[u8] {
+        self.filter.repair.as_ref().map_or(&[], |repair| repair.replaced_author())
     }
 
     /// Whether the message needs one more CRLF at its end, for its repair to be complete.

@@ -166,9 +166,7 @@ impl Transaction {
         let own_name = (needs < Needs::Header).then(|| acceptor.hostname.clone());
         let mut summary = Summary::new(&self.envelope.client, own_name);
         summary.collect_labels(&self.envelope);
-        if self.is_own_mail() {
-            summary.repair(&self.envelope.reverse_path);
-        }
+        summary.adapt_to(&self.envelope);
         if acceptor.queue.client.keeps_subjects() {
             summary.fields.keep_subject();
         }

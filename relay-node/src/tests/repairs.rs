@@ -116,3 +116,21 @@ async fn other_text_is_still_repaired_and_forwarded_mail_is_left_alone() {
     let forwarded = submit(&relay, "eve@far.example", "x@far.example", content).await.unwrap();
     assert!(forwarded.ends_with(&content.replace("Bcc: c\r\n", "")), "{forwarded}");
 }
+
+#[tokio::test]
+async fn a_field_without_a_usable_value_is_replaced_in_a_submitters_own_mail_only() {
+    let relay = Relay::start(|_| {}).await;
+    relay.apply_yaml(&format!("{SITE}{RULES}"));
+    for end in ["\r\ntext\r\n", ""] {
+        let content = format!("Date:\r\nMessage-ID: \r\nFrom: Office Scanner\r\n{end}");
+        let queued = submit(&relay, ANN, "x@far.example", &content).await.unwrap();
+        let header = sealane_message::Header::parse(queued.as_bytes());
+        for name in ["Date", "Message-ID", "From"] {
+            assert!(matches!(&Vec::from_iter(header.all(name))[..], [one] if one.has_usable_value()), "{queued}");
+        }
+        assert!(queued.contains(&format!("From: \"Office Scanner\" <{ANN}>\r\n")), "{queued}");
+        assert!(submit(&relay, "eve@far.example", "x@far.example", &content).await.unwrap().ends_with(&content));
+    }
+    // The domain in the replaced field still requires encryption, for which there is no key.
+    assert!(submit(&relay, ANN, PIA, "From: \"bob@law.example\"\r\n\r\n").await.is_err());
+}

@@ -159,13 +159,26 @@ impl PolicySnapshot {
         self.is_outsider(author) && !author.domain().is_some_and(is_related)
     }
 
-    /// Returns the first of a submitter's own domains that has `srs: true`.
+    /// Returns the first of a submitter's own domains that has `srs: true`. A submitter that only forwards does so
+    /// for all served domains, so any of them will do.
     pub(crate) fn srs_domain_of(&self, submitter: &str) -> Option<DomainName> {
         let has_srs = |domain: &&DomainName| {
             let served = self.domains().get(domain.as_str());
             served.is_some_and(|served| served.srs.is_some())
         };
-        self.submitters().senders(submitter)?.domains().find(has_srs).cloned()
+        let own = self.submitters().senders(submitter)?.domains().find(has_srs).cloned();
+        if own.is_some() || !self.submitters().only_forwards(submitter) {
+            return own;
+        }
+        let with_srs = self.domains().iter().filter(|(_, served)| served.srs.is_some());
+        with_srs.flat_map(|(name, _)| DomainName::parse(name)).next()
+    }
+
+    /// Whether an SPF pass for `sender` would be aligned with one of our domains.
+    pub(crate) fn is_aligned_with_ours(&self, sender: &Mailbox) -> bool {
+        let name = sender.domain().map(DomainName::as_str);
+        let mut names = std::iter::successors(name, |name| Some(name.split_once('.')?.1));
+        !self.is_outsider(sender) || names.any(|name| self.domains().get(name).is_some())
     }
 }
 

@@ -54,8 +54,12 @@ pub(super) fn sender(
     if client.port == Listener::Mx {
         out.because = Some("its mail counts as a submission");
     }
-    let is_forwarded = policy.is_forwarded(name, &question.from);
-    out.decided_by = field_of(name, if is_forwarded { "forwards" } else { "senders" });
+    let field = match () {
+        () if policy.submitters().only_forwards(name) => "onlyForwards",
+        () if policy.is_forwarded(name, &question.from) => "forwards",
+        () => "senders",
+    };
+    out.decided_by = field_of(name, field);
     let admitted = policy.admit_sender(client.role(), client.submitter, &question.from);
     admitted.map_err(|reply| Refusal::new(&reply, out.decided_by.clone()))?;
     if policy.submitters().deduplicates(name) {

@@ -15,7 +15,7 @@ pub struct Delivery {
     pub alias: Option<Source>,
     /// The Flow rule that sends the mailbox a copy, if it is not a recipient.
     pub copy: Option<Source>,
-    /// The domain of the SRS address that replaces the envelope sender, if any.
+    /// The domain of the SRS address that replaces the envelope sender, if any. It is empty if `<>` does.
     pub srs_domain: Option<String>,
     /// The content protection that the mailbox is owed, if any.
     #[serde(skip_serializing_if = "Option::is_none")]

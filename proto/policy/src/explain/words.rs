@@ -56,7 +56,10 @@ impl fmt::Display for Delivery {
             write!(f, ", as a copy ({rule})")?;
         }
         if let Some(domain) = &self.srs_domain {
-            write!(f, "\nsender     an SRS address in {domain}")?;
+            match domain.as_str() {
+                "" => write!(f, "\nsender     <>, so that SPF does not vouch for the From field")?,
+                domain => write!(f, "\nsender     an SRS address in {domain}")?,
+            }
         }
         if let Some(owed) = &self.protection {
             let encryption = format!("encryption {}", owed.encryption);

@@ -4,6 +4,7 @@
 //! ```text
 //!  add ─► to_envelope ─► apply_flow ─► store_paths ─► store_protection
 //! ```
+mod automatic_reply;
 mod flow;
 mod protection;
 mod srs;
@@ -57,6 +58,8 @@ pub struct Draft {
     srs: BTreeMap<DomainName, Vec<u32>>,
     /// The domain of the sender, if a tenant has rewritten that into one of ours and a recipient is at another site.
     tenants_srs_domain: Option<DomainName>,
+    /// The recipients at other sites to which a submitter with `onlyForwards` passes mail whose sender is one of ours.
+    sent_in_our_name: Vec<u32>,
     named: Vec<String>,
     /// Those of `named` that led to other mailboxes, and that the ORCPT of some such mailbox does not name.
     named_aliases: BTreeSet<String>,
@@ -81,6 +84,7 @@ impl Draft {
             known: HashSet::new(),
             srs: BTreeMap::new(),
             tenants_srs_domain: None,
+            sent_in_our_name: Vec::new(),
             named: Vec::new(),
             named_aliases: BTreeSet::new(),
             paths: DirectoryPaths::default(),
@@ -172,9 +176,13 @@ impl Draft {
     ) {
         let next = u32::try_from(self.recipients.len()).unwrap_or(u32::MAX);
         let outside = mailboxes.zip(next..).filter(|(m, _)| !policy.domains().is_local(m));
-        let mut numbers = outside.map(|(_, number)| number).peekable();
-        if numbers.peek().is_none() {
+        let numbers = Vec::from_iter(outside.map(|(_, number)| number));
+        if numbers.is_empty() {
             return;
+        }
+        if self.only_forwards(policy) && self.sender.mailbox().is_some_and(|sender| policy.is_aligned_with_ours(sender))
+        {
+            self.sent_in_our_name.extend(&numbers);
         }
         let is_tenants = |sender: &&Mailbox| self.is_forwarded && is_rewritten(sender) && !policy.is_outsider(sender);
         self.tenants_srs_domain = self.sender.mailbox().filter(is_tenants).and_then(Mailbox::domain).cloned();
@@ -215,6 +223,10 @@ impl Draft {
     pub fn may_be_forwarded(&self, policy: &PolicySnapshot) -> bool {
         let submitter = self.submitter.as_deref();
         self.is_forwarded || submitter.is_some_and(|name| policy.may_be_forwarded(name, &self.sender))
+    }
+
+    fn only_forwards(&self, policy: &PolicySnapshot) -> bool {
+        self.submitter.as_deref().is_some_and(|name| policy.submitters().only_forwards(name))
     }
 
     /// Returns the envelope as far as its addresses decide it.

@@ -11,13 +11,14 @@ use sealane_types::{DomainName, Mailbox, Reply, ReversePath, parent_patterns};
 
 const NAMES: [(&str, AuthorCheck); 2] = [("any", AuthorCheck::Any), ("strict", AuthorCheck::Strict)];
 
-/// The fields `senders`, `from`, `forwards`, `deduplicate` and `defaultDomain` of a Submitter
+/// The fields `senders`, `from`, `forwards`, `onlyForwards`, `deduplicate` and `defaultDomain` of a Submitter
 /// document, ready for look-ups.
 #[derive(Debug, Clone)]
 pub(crate) struct Senders {
     patterns: AddressPatterns,
     is_strict: bool,
     forwards: bool,
+    only_forwards: bool,
     deduplicates: bool,
     default_domain: Option<DomainName>,
     /// The domains that `senders` names, in its order.
@@ -36,7 +37,8 @@ impl Senders {
         Self {
             patterns,
             is_strict: is_strict(document),
-            forwards: document.forwards || document.tenant.is_some(),
+            forwards: document.forwards || document.only_forwards || document.tenant.is_some(),
+            only_forwards: document.only_forwards,
             deduplicates: document.deduplicate,
             default_domain: DomainName::parse(&document.default_domain).ok(),
             domains: document.senders.iter().filter_map(domain).collect(),
@@ -63,7 +65,7 @@ pub(crate) fn hints(document: &SubmitterDocument, policy: &PolicySnapshot) -> Ve
     let name = &document.name;
     let domain = &document.default_domain;
     let mut out = Vec::new();
-    if document.forwards && policy.srs_domain_of(name).is_none() {
+    if (document.forwards || document.only_forwards) && policy.srs_domain_of(name).is_none() {
         out.push("forwards: the mail may fail SPF at other sites: set srs: true for a Domain in senders".to_owned());
     }
     if !domain.is_empty() && !policy.submitters().may_send_from(name, domain) {
@@ -118,6 +120,11 @@ impl Submitters {
         self.senders(submitter)?.default_domain.as_ref()
     }
 
+    /// Whether the submitter has `onlyForwards: true`.
+    pub fn only_forwards(&self, submitter: &str) -> bool {
+        self.senders(submitter).is_some_and(|s| s.only_forwards)
+    }
+
     /// Whether the submitter has `from: strict`.
     pub fn checks_authors(&self, submitter: &str) -> bool {
         self.senders(submitter).is_some_and(|s| s.is_strict)
@@ -134,8 +141,8 @@ impl PolicySnapshot {
         }
     }
 
-    /// Whether the submitter may use this reverse-path only because it has `forwards: true`. Such
-    /// mail was written elsewhere, so none of our domains vouches for it.
+    /// Whether the submitter may use this reverse-path only because it has `forwards: true`, or has
+    /// `onlyForwards: true`. Such mail was written elsewhere, so none of our domains vouches for it.
     pub fn is_forwarded(&self, submitter: &str, path: &ReversePath) -> bool {
         path.mailbox().is_some_and(|sender| self.forwards_for(submitter, sender))
     }
@@ -150,9 +157,8 @@ impl PolicySnapshot {
     }
 
     fn forwards_for(&self, submitter: &str, mailbox: &Mailbox) -> bool {
-        self.submitters().senders(submitter).is_some_and(|s| s.forwards)
-            && self.is_outsider(mailbox)
-            && !self.is_sender_of(submitter, mailbox)
+        let is_foreign = || self.is_outsider(mailbox) && !self.is_sender_of(submitter, mailbox);
+        self.submitters().senders(submitter).is_some_and(|s| s.only_forwards || (s.forwards && is_foreign()))
     }
 
     /// Decides whether the submitter may name `author` in the header field `field`, which is From

@@ -89,6 +89,10 @@ pub(crate) struct YamlSubmitter {
     /// DKIM keys. Default: `false`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     forwards: bool,
+    /// Whether all its mail counts as forwarded, whatever its sender, as that of Sieve scripts must. Default: `false`.
+    /// See docs/sendmail.md#dovecots-sieve.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    only_forwards: bool,
     /// With `true`, a message that it sends again within 24 hours is accepted only once. Default:
     /// `false`. See docs/idempotency.md#with-smtp.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -134,6 +138,7 @@ impl YamlSubmitter {
             listener,
             priority,
             forwards,
+            only_forwards,
             deduplicate,
             suppress,
             skip_suppressed,
@@ -178,6 +183,7 @@ impl YamlSubmitter {
             listener: listeners::stored(listener)?,
             bulk: priority::stored(priority)?,
             forwards,
+            only_forwards,
             deduplicate,
             suppress,
             skip_suppressed,
@@ -211,6 +217,7 @@ impl YamlSubmitter {
             listener: listeners::readable(x),
             priority: priority::readable(x),
             forwards: x.forwards,
+            only_forwards: x.only_forwards,
             deduplicate: x.deduplicate,
             suppress: x.suppress,
             skip_suppressed: x.skip_suppressed,

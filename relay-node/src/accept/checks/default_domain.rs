@@ -50,7 +50,7 @@ fn edited(message: &[u8], domain: &DomainName) -> Option<Bytes> {
 }
 
 /// Adds `domain` to a value that names one local user, as `root`, `root (Cron)` and `Cron <root>` do.
-fn completed(value: &str, domain: &DomainName) -> Option<String> {
+pub(in crate::accept) fn completed(value: &str, domain: &DomainName) -> Option<String> {
     if value.len() > MAX_VALUE_BYTES || address::parse(value).is_ok() {
         return None;
     }

@@ -31,6 +31,8 @@ impl Check for Repair {
     }
 
     async fn finish(&mut self, cx: Context<'_>, message: &mut Message<'_>) -> Result<Verdict, Refused> {
+        // A From field without an address may still show a domain that requires encryption.
+        message.results.given_authors.extend(author_domains(message.summary.replaced_author()).unwrap_or_default());
         let Some(displaced) = self.0.take() else {
             return Ok(Verdict::Accept);
         };

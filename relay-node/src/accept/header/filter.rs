@@ -12,9 +12,9 @@
 //! - Optionally, the fields that are parameters for Amazon SES.
 //!
 //! It can also repair a header, as Postfix's cleanup(8) does: it ends the header at the first line that is no field,
-//! and adds a missing From field. The next hop would otherwise make such a repair, and break our signatures.
+//! drops the fields that have no usable value, and adds a missing From field. The next hop would otherwise make such a repair, and break our signatures.
 //! The `repair` check reads what this displaces into the body.
-use super::authserv_id;
+use super::{authserv_id, repair::FieldRepair};
 use bytes::{Buf, Bytes, BytesMut};
 use memchr::memchr;
 use sealane_message::{
@@ -31,7 +31,8 @@ const MAX_LOOKAHEAD_BYTES: usize = MAX_NAME_BYTES;
 #[derive(Debug)]
 pub(crate) struct HeaderFilter {
     position: Position,
-    blind_copies: bool,
+    /// Whether the fields that only a submission may have are removed, such as Bcc.
+    pub(super) blind_copies: bool,
     /// The buffered start of a line, which is still too short to decide whether to remove it.
     held: BytesMut,
     /// The Certified-Delivery field of a submission, as captured so far.
@@ -40,9 +41,8 @@ pub(crate) struct HeaderFilter {
     own_name: Option<Arc<str>>,
     /// The fields for SES, as captured so far. `None` if they stay in the message.
     pub(super) ses_fields: Option<Vec<u8>>,
-    /// The From field to add at the end of the header, or an empty text if none is needed. `None` unless the header is
-    /// repaired.
-    pub(super) missing_author: Option<String>,
+    /// `None` unless the header is repaired.
+    pub(super) repair: Option<Box<FieldRepair>>,
     /// The number of complete lines so far, including those that were removed.
     lines: usize,
     /// The field in which `sendmail` names the line of its repair, as captured so far.
@@ -75,6 +75,8 @@ enum LineAction {
     Keep,
     /// The line is removed, with its continuation lines.
     Remove,
+    /// Likewise, a field without a usable value.
+    Drop,
     /// A Certified-Delivery field: it is removed like `Remove`, and its value is captured.
     Capture,
     /// Likewise, a field for SES.
@@ -95,7 +97,7 @@ impl HeaderFilter {
             certified_request: Vec::new(),
             own_name: None,
             ses_fields: None,
-            missing_author: None,
+            repair: None,
             lines: 0,
             reported_repair: Vec::new(),
             bcc_end: None,
@@ -125,9 +127,8 @@ impl HeaderFilter {
     /// Filters the next bytes of the message. If nothing is removed, they are returned without a
     /// copy.
     ///
-    /// Nothing stays buffered after a line ending, so no flush is needed at the end of the message.
-    /// The exception is an Authentication-Results field whose authserv-id has not been seen yet: it
-    /// is dropped if the message ends there.
+    /// No flush is needed at the end of the message, unless [`Self::needs_line_end`]. An Authentication-Results field
+    /// whose authserv-id has not been seen yet is dropped if the message ends there.
     pub(crate) fn pass(&mut self, bytes: Bytes) -> Bytes {
         if self.position == Position::Body {
             return bytes;
@@ -139,7 +140,7 @@ impl HeaderFilter {
             joined.extend_from_slice(&bytes);
             joined.freeze()
         };
-        if self.missing_author.is_some() && self.lines == 0 && matches!(self.position, Position::LineStart(_)) {
+        if self.repair.is_some() && self.lines == 0 && matches!(self.position, Position::LineStart(_)) {
             let Some(length) = byte_order_mark(&bytes) else {
                 self.held.extend_from_slice(&bytes);
                 return Bytes::new();
@@ -167,10 +168,6 @@ impl HeaderFilter {
                             left.extend_from_slice(added.as_bytes());
                             from = i;
                         }
-                    } else if let Some(author) = &mut self.missing_author
-                        && Line::begins_field(rest, "From") == Some(true)
-                    {
-                        author.clear();
                     }
                     if matches!(position, Position::Line(action) if action != LineAction::Keep) {
                         left.extend_from_slice(&bytes[from..i]);
@@ -216,7 +213,7 @@ impl HeaderFilter {
 
     /// Ends the header before the line that begins with `start`, and returns what the repair inserts there.
     fn end_header(&mut self, start: &[u8]) -> String {
-        let mut added = self.missing_author.as_mut().map(mem::take).unwrap_or_default();
+        let mut added = self.repair.as_ref().map(|repair| repair.missing_author()).unwrap_or_default();
         if matches!(Line::classify(start), Some(Line::Empty { .. })) {
             self.broken_line = Fields::new(&self.reported_repair).next().and_then(|field| field.text().parse().ok());
         } else {
@@ -229,13 +226,13 @@ impl HeaderFilter {
 
     /// Whether the message has ended in a header whose repair is not complete.
     pub(super) fn needs_line_end(&self) -> bool {
-        let is_open = |author: &String| !author.is_empty() || !self.held.is_empty();
-        self.position != Position::Body && self.missing_author.as_ref().is_some_and(is_open)
+        let is_open = |repair: &FieldRepair| repair.lacks_author() || !self.held.is_empty();
+        self.position != Position::Body && self.repair.as_deref().is_some_and(is_open)
     }
 
     /// Classifies the line that begins with `start`, given the fate of the line `before` it.
     /// Returns `None` if more of the line is needed.
-    fn classify(&self, before: LineAction, start: &[u8]) -> Option<Position> {
+    fn classify(&mut self, before: LineAction, start: &[u8]) -> Option<Position> {
         let may_wait = start.len() < MAX_LOOKAHEAD_BYTES;
         if before == LineAction::RemoveSeparator {
             match is_mbox_separator(start) {
@@ -254,10 +251,15 @@ impl HeaderFilter {
             None if start == b"\r" => return None,
             _ => {}
         }
-        if self.missing_author.is_some() && Line::classify(start)? == Line::Malformed {
+        if self.repair.is_some() && Line::classify(start)? == Line::Malformed {
             // Only the whole line shows whether it continues a Bcc field.
             let is_incomplete = self.bcc_end.is_some() && may_wait && !start.contains(&b'\n');
             return (!is_incomplete).then_some(Position::Body);
+        }
+        if let Some(repair) = &mut self.repair
+            && repair.drops(start)?
+        {
+            return Some(Position::Line(LineAction::Drop));
         }
         let blind: &[&str] = if self.blind_copies { &BCC_FIELDS } else { &[] };
         let removed = blind.iter().map(|name| (*name, LineAction::Remove));
@@ -352,15 +354,33 @@ mod tests {
         }
     }
 
+    fn repairing() -> HeaderFilter {
+        HeaderFilter { repair: Some(Box::new(FieldRepair::new("s".into(), None))), ..HeaderFilter::of_submission() }
+    }
+
+    #[test]
+    fn a_field_without_a_usable_value_counts_as_missing() {
+        for (fields, expected) in [
+            ("From:\r\nDate: \r\n \r\nMessage-ID: <>\r\nSender:\r\n", "From: <s>\r\n"),
+            ("From: Office\r\n Scanner\r\nTo: a\r\n", "To: a\r\nFrom: \"Office Scanner\" <s>\r\n"),
+            ("From: Scanner <>\r\n", "From: \"Scanner\" <s>\r\n"),
+            ("From: =?utf-8?B?QW5uIDxjZW9AYi5leGFtcGxlPg==?=\r\n", "From: \"Ann\" <s>\r\n"),
+            ("From: =?utf-8?Q?<ceo@b.example>?=\r\n", "From: <s>\r\n"),
+            ("From: a@b\r\nFrom: \r\nDate:\r\n 1 May\r\n", "From: a@b\r\nDate:\r\n 1 May\r\n"),
+            ("DKIM-Signature: x\r\nDate:\r\nFrom: a@b\r\n", "DKIM-Signature: x\r\nDate:\r\nFrom: a@b\r\n"),
+        ] {
+            assert_eq!(left(repairing, &format!("{fields}\r\nDate:\r\n")), format!("{expected}\r\nDate:\r\n"));
+        }
+    }
+
     #[test]
     fn a_repaired_header_has_a_from_field_and_ends_before_the_text() {
-        let repairing = || HeaderFilter { missing_author: Some("From: s\r\n".into()), ..HeaderFilter::of_submission() };
         for (text, expected) in [
-            ("from : a\r\n b\r\n\r\nno field\r\n", "from : a\r\n b\r\n\r\nno field\r\n"),
+            ("from : a\r\n <b@c>\r\n\r\nno field\r\n", "from : a\r\n <b@c>\r\n\r\nno field\r\n"),
             ("To: a\r\nBcc: b\r\n\r\nFrom: c\r\n", "To: a\r\nFrom: s\r\n\r\nFrom: c\r\n"),
-            ("From: a\r\nDisk full: sda\r\nTo: b\r\n", "From: a\r\n\r\nDisk full: sda\r\nTo: b\r\n"),
+            ("From: a@b\r\nDisk full: sda\r\nTo: b\r\n", "From: a@b\r\n\r\nDisk full: sda\r\nTo: b\r\n"),
             ("From root Mon\r\nHello\r\n", "From: s\r\n\r\nHello\r\n"),
-            ("\u{feff}Bcc: a\r\nFrom: b\r\n\r\n", "From: b\r\n\r\n"),
+            ("\u{feff}Bcc: a\r\nFrom: b@c\r\n\r\n", "From: b@c\r\n\r\n"),
             ("\u{feff}Hello\r\n", "From: s\r\n\r\n\u{feff}Hello\r\n"),
             ("Bcc: a,\r\n b, \r\nc\r\n", "From: s\r\n\r\nc\r\n"),
             ("Bcc:\r\nAnn <a@b>\r\n", "From: s\r\n\r\nAnn <a@b>\r\n"),

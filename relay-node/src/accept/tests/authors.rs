@@ -46,8 +46,6 @@ const REFUSED: &[(&str, &str)] = &[
     ("From: cëo@served.example", "as this address"),
     ("From: ceo@served.example <alice@served.example>", "not a valid"),
     ("From: <alice@served.example", "not a valid"),
-    ("From: The CEO:;", "not a valid"),
-    ("From:", "not a valid"),
     ("From: alice@served.example\r\nFROM : alice@served.example", "several From"),
     ("From: alice@served.example\r\nSender: ceo@served.example", "in the Sender"),
     ("From: alice@served.example\r\nX: y\rFrom: ceo@served.example", "bare CR"),
@@ -77,6 +75,10 @@ async fn a_strict_submitter_names_only_its_own_addresses_as_authors() {
             }
         }
         assert!(fixture.kept.lock().unwrap().is_empty());
+        for header in ["From: The CEO:;", "From:"] {
+            assert_eq!(refusal(&fixture, "strict", &format!("{header}\r\n"), 1).await, None);
+            assert!(fixture.kept.lock().unwrap().pop().unwrap().1.ends_with(b"<alice@served.example>\r\n\r\n"));
+        }
         // The repair takes the author from the envelope, and makes text of a line that is no field.
         for text in ["", "From\r\n : ceo@served.example\r\n"] {
             assert_eq!(refusal(&fixture, "strict", text, 1).await, None);

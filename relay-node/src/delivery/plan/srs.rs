@@ -25,9 +25,12 @@ pub(crate) fn parts(lease: &Lease, policy: &PolicySnapshot, now_ms: u64) -> Vec<
     groups.into_iter().map(part).collect()
 }
 
-/// Returns the SRS address for the lease's sender. Without one the message keeps its sender, which
-/// may fail SPF but loses no bounce.
+/// Returns the SRS address for the lease's sender, or `<>` if there is no `domain`. Without a result the message keeps
+/// its sender, which may fail SPF but loses no bounce.
 fn sender(lease: &Lease, domain: &str, policy: &PolicySnapshot, now_ms: u64) -> Option<String> {
+    if domain.is_empty() {
+        return Some(String::new());
+    }
     match policy.domains().srs_sender(domain, lease.envelope.reverse_path.mailbox()?, now_ms) {
         Ok(address) => Some(address.to_string()),
         Err(why) => {

@@ -134,8 +134,8 @@ impl Signing {
     /// Returns the signers of the first author whose domain has active keys, or `None` if there is
     /// no such author. Unless the cluster generated the message, the submitter must be allowed to
     /// send from the domains of all authors, or a Flow rule must have written the author. Mail that
-    /// the submitter may only be forwarding is signed only in the latter case, because otherwise an outsider
-    /// chose its From address.
+    /// the submitter may only be forwarding is signed only in the latter case, or as an automatic reply, because
+    /// otherwise an outsider chose its From address.
     fn choose_signers(
         &self,
         lease: &Lease,
@@ -155,7 +155,8 @@ impl Signing {
         };
         let sender = &lease.envelope.reverse_path;
         let plan = lease.plan.as_deref();
-        let is_forwarded = policy.is_outsiders_mail(&lease.envelope.submitter, sender, plan);
+        let is_forwarded = policy.is_outsiders_mail(&lease.envelope.submitter, sender, plan)
+            && !plan.is_some_and(|plan| plan.is_automatic_reply);
         let allowed = |d: &DomainName| {
             (!is_forwarded && policy.submitters().may_send_from(&lease.envelope.submitter, d.as_str()))
                 || flow::is_author_domain(lease, d)

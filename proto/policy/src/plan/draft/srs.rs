@@ -1,4 +1,5 @@
-//! Takes SRS addresses from forwarded mail for whose From field they would pass SPF: ours, and that of a tenant.
+//! Takes from forwarded mail the senders that would pass SPF for its From field: our SRS addresses, that of a tenant,
+//! and an address of ours that a forwarder passes on.
 use super::Draft;
 use crate::{PolicySnapshot, domain::srs::original_at_provider};
 use sealane_records::v1::{self, CertifiedMail};
@@ -7,23 +8,30 @@ use sealane_types::Mailbox;
 const HOLD: &str = "the tenant forwards mail in our name, and its original sender cannot be restored";
 
 impl Draft {
-    /// Whether any recipient gets an SRS address as its sender.
+    /// Whether any recipient gets an SRS address as its sender, or another one that depends on the From field.
     pub fn has_srs(&self) -> bool {
-        !self.srs.is_empty() || self.tenants_srs_domain.is_some()
+        !self.srs.is_empty() || self.tenants_srs_domain.is_some() || !self.sent_in_our_name.is_empty()
     }
 
     /// Whether a message with this address in its From field may keep its SRS addresses.
     pub fn allows_srs_for(&self, policy: &PolicySnapshot, author: &Mailbox) -> bool {
-        self.srs.keys().chain(&self.tenants_srs_domain).all(|domain| policy.allows_srs_for(author, domain))
+        let own = self.sender.mailbox().and_then(Mailbox::domain).filter(|_| !self.sent_in_our_name.is_empty());
+        self.srs.keys().chain(&self.tenants_srs_domain).chain(own).all(|domain| policy.allows_srs_for(author, domain))
     }
 
-    /// Lets a message leave with its original sender, unless a Flow rule has chosen another one. Returns the reason
-    /// to hold the message if it keeps the address that a tenant has given it.
+    /// Lets a message leave with its original sender, or with `<>` if that is ours, unless a Flow rule has chosen another one.
+    /// Returns the reason to hold the message if it keeps the address that a tenant has given it.
     #[must_use]
     pub fn withhold_srs(&self, policy: &PolicySnapshot, envelope: &mut v1::Envelope) -> Option<&'static str> {
         envelope.srs.clear();
-        let is_unchanged = |_: &_| envelope.reverse_path == self.sender.to_string();
-        let domain = self.tenants_srs_domain.as_ref().filter(is_unchanged)?;
+        if envelope.reverse_path != self.sender.to_string() {
+            return None;
+        }
+        if !self.sent_in_our_name.is_empty() {
+            // A colleague's mail and a forgery of it look alike. The first passes DMARC by its DKIM signature.
+            envelope.srs.push(v1::SrsForward { domain: String::new(), recipients: self.sent_in_our_name.clone() });
+        }
+        let domain = self.tenants_srs_domain.as_ref()?;
         // A forger chooses the original sender too. Certified mail needs a sender of ours, who gets the answers.
         let original = self.sender.mailbox().and_then(original_at_provider).filter(|original| {
             policy.allows_srs_for(original, domain) && envelope.certified() != CertifiedMail::Request
