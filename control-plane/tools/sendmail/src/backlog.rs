@@ -1,9 +1,11 @@
 //! What the spool holds, for `sealane doctor`.
 use crate::{
     command::{call_service, socket_path},
-    protocol::{Listed, Request, Success},
+    machine,
+    protocol::{Listed, Others, Request, Success},
+    spool::blocking,
 };
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 
 /// Timeout for the listing, which includes the start of the service.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -47,17 +49,30 @@ impl From<Listed> for Spooled {
     }
 }
 
-/// Returns the messages that `mailq` shows to this account, oldest first. A machine without a spool has none.
+/// The mail that `sendmail` has not passed on, or will not.
+#[derive(Debug, Default)]
+pub struct Backlog {
+    /// The messages that `mailq` shows to this account, oldest first.
+    pub messages: Vec<Spooled>,
+    pub others: Others,
+    /// The `.forward` files, none of which is followed.
+    pub forward_files: Vec<PathBuf>,
+}
+
+/// Asks the spool. A machine without one has no backlog.
 ///
 /// # Cancel safety
 /// It changes nothing.
-pub async fn spooled() -> Result<Vec<Spooled>, String> {
+pub async fn backlog() -> Result<Backlog, String> {
     let socket = socket_path();
     if !socket.exists() {
-        return Ok(Vec::new());
+        return Ok(Backlog::default());
     }
-    match call_service(&socket, &Request::List, &[], TIMEOUT).await.map_err(|failure| failure.text)? {
-        (Success::Listing(messages), _) => Ok(messages.into_iter().map(Spooled::from).collect()),
-        (Success::Done, _) => Err("the spool has sent no listing".to_owned()),
-    }
+    let (messages, others) = match call_service(&socket, &Request::List, &[], TIMEOUT).await.map_err(|f| f.text)?.0 {
+        Success::Listing(messages) => (messages, Others::default()),
+        Success::PartialListing(messages, others) => (messages, others),
+        Success::Done | Success::Sent(_) => return Err("the spool has sent no listing".to_owned()),
+    };
+    let forward_files = blocking(machine::forward_files).await.found;
+    Ok(Backlog { messages: messages.into_iter().map(Spooled::from).collect(), others, forward_files })
 }

@@ -5,18 +5,20 @@ mod input;
 mod listing;
 
 use crate::{
-    compose,
+    compose::{self, Call},
     config::{self, Config},
+    envelope::quoted,
     failure::{Exit, Failure},
     machine,
-    protocol::{self, FrameLimits, ReadError, Reply, Request, Success},
+    protocol::{self, FrameLimits, Others, ReadError, Reply, Request, Sent, Success},
     relay::within,
     service,
+    session::{LocalSession, Step},
 };
 use arguments::Mode;
 use std::{
     ffi::OsString,
-    io::{self, Write},
+    io::{self, BufRead, Write},
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -39,8 +41,9 @@ socket, as in a container, it is submitted directly. The configuration is /etc/s
     -f, -r ADDRESS     the envelope sender
     -F NAME            the display name, if the message has no From field
     -N, -R, -V VALUE   NOTIFY, RET and ENVID, for delivery status notifications
-  sendmail -bp         list your messages in the spool, or all for root; also: mailq
-  sendmail -bi         check /etc/aliases; also: newaliases
+  sendmail -bs         speak SMTP on standard input and output
+  sendmail -bp         list your messages in the spool and count the others; also: mailq
+  sendmail -bi         check /etc/aliases, and name the .forward files; also: newaliases
   sendmail -q          try the deferred messages now
   sendmail --show ID
   sendmail --retry ID|refused
@@ -49,7 +52,7 @@ socket, as in a container, it is submitted directly. The configuration is /etc/s
 
 The exit codes are those of sysexits.h: 64 wrong arguments, 65 invalid or too large message, 66 no such
 message, 67 recipient refused, 69 message refused, 74 I/O error, 75 try again later, 77 sender not
-allowed, 78 wrong configuration.";
+allowed, 78 wrong configuration. The spool keeps a refused message, and mailq lists it.";
 
 /// The name under which the program is called.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -89,7 +92,7 @@ pub async fn run(program: Program, arguments: &[OsString]) -> u8 {
     match outcome {
         Ok(()) => 0,
         Err(failure) => {
-            warn(&failure.text);
+            failure.text.lines().for_each(warn);
             failure.exit as u8
         }
     }
@@ -104,37 +107,78 @@ pub(crate) fn socket_path() -> PathBuf {
     path("SEALANE_SENDMAIL_SOCKET", DEFAULT_SOCKET)
 }
 
+fn load_config() -> Result<Config, Failure> {
+    Config::load(&path("SEALANE_SENDMAIL_CONFIG", config::DEFAULT_PATH))
+}
+
 async fn execute(mode: Mode) -> Result<(), Failure> {
-    let socket = socket_path();
-    let load = || Config::load(&path("SEALANE_SENDMAIL_CONFIG", config::DEFAULT_PATH));
     match mode {
         Mode::Help => print(format!("{USAGE}\n").as_bytes()),
-        Mode::Serve(folder) => service::run(load()?, &folder).await,
+        Mode::Serve(folder) => service::run(load_config(), &folder).await,
         Mode::CheckAliases => {
-            // The scripts of other packages call this, and must not fail before we are configured.
-            let file = load().map_or_else(|_| config::DEFAULT_ALIASES.into(), |c| c.aliases);
-            for warning in compose::check_aliases(&machine::read_aliases, &file) {
-                warn(&warning);
-            }
+            check_aliases();
             Ok(())
         }
         Mode::Send(call, end) => {
             let input = input::read(io::stdin().lock(), end, config::MAX_MESSAGE_BYTES)?;
-            if socket.exists() {
-                ask(&socket, &Request::Send(call), &input).await
-            } else {
-                direct::send(&load()?, &call, &input).await
-            }
+            send(call, &input).await?.warnings.iter().for_each(|text| warn(text));
+            Ok(())
         }
-        Mode::Manage(request) => ask(&socket, &request, &[]).await,
+        Mode::Smtp(options) => converse(options).await,
+        Mode::Manage(request) => match call_service(&socket_path(), &request, &[], SERVICE_TIMEOUT).await? {
+            (Success::Listing(all), _) => print(listing::render(&all, Others::default()).as_bytes()),
+            (Success::PartialListing(own, others), _) => print(listing::render(&own, others).as_bytes()),
+            (Success::Done | Success::Sent(_), content) => print(&content),
+        },
     }
 }
 
-/// Sends a request to the service, and prints its reply.
-async fn ask(socket: &Path, request: &Request, content: &[u8]) -> Result<(), Failure> {
-    match call_service(socket, request, content, SERVICE_TIMEOUT).await? {
-        (Success::Listing(messages), _) => print(listing::render(&messages).as_bytes()),
-        (Success::Done, content) => print(&content),
+/// The scripts of other packages call this, so it does not fail, not even before we are configured.
+fn check_aliases() {
+    let file = load_config().map_or_else(|_| config::DEFAULT_ALIASES.into(), |config| config.aliases);
+    compose::check_aliases(&machine::read_aliases, &file).iter().for_each(|text| warn(text));
+    let machine::ForwardFiles { found, closed_homes } = machine::forward_files();
+    for path in found {
+        warn(&format!("{} is not followed: write an alias instead, and remove it", quoted(&path.to_string_lossy())));
+    }
+    if closed_homes > 0 {
+        warn(&format!("home directories that only root can search for .forward files: {closed_homes}"));
+    }
+}
+
+/// Hands a message to the spool or, if there is none, to a relay.
+async fn send(call: Call, input: &[u8]) -> Result<Sent, Failure> {
+    let socket = socket_path();
+    if !socket.exists() {
+        return direct::send(&load_config()?, &call, input).await;
+    }
+    match call_service(&socket, &Request::Send(call), input, SERVICE_TIMEOUT).await? {
+        (Success::Sent(sent), _) => Ok(sent),
+        // The service of an older release, which runs until its restart, replies `Done`.
+        _ => Ok(Sent::default()),
+    }
+}
+
+/// Runs an SMTP session on standard input and output.
+async fn converse(options: Call) -> Result<(), Failure> {
+    let mut session = LocalSession::new(machine::hostname(), options);
+    loop {
+        match session.next_step() {
+            Step::Read => {
+                let mut input = io::stdin().lock();
+                let bytes =
+                    input.fill_buf().map_err(|error| Exit::IoErr.because(format!("standard input: {error}")))?;
+                if bytes.is_empty() {
+                    return Ok(());
+                }
+                session.input(bytes);
+                let length = bytes.len();
+                input.consume(length);
+            }
+            Step::Write(bytes) => print(&bytes)?,
+            Step::Send(call, content) => session.sent(send(call, &content).await),
+            Step::Close => return Ok(()),
+        }
     }
 }
 

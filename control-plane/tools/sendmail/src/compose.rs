@@ -2,31 +2,36 @@
 //!
 //! 1. `lines` repairs the line ends, and finds the end of the header.
 //! 2. `authors` decides the envelope sender, From and Sender.
-//! 3. `aliases` expands the recipients.
+//! 3. `recipients` reads the address lists, and `aliases` expands what they name.
 //! 4. The header loses Bcc, and gets Received and whichever of From, Date and Message-ID it lacks.
 //!
 //! A line that is no field ends the header, so that no From field below it escapes step 2. Only a relay knows whether
 //! its rules need one of those fields, so a field of ours names that line.
-mod address_list;
+//!
+//! A forwarder's mail skips steps 2 and 4. A relay gets it under another login, and does not vouch for its author.
 mod aliases;
 mod authors;
 mod lines;
 mod notice;
+mod recipients;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests;
 
 pub(crate) use aliases::check as check_aliases;
-pub(crate) use notice::notice;
+pub(crate) use notice::{Untold, notice};
 
 use crate::{
     config::Config,
-    envelope::{Dsn, Envelope, Message, SpoolId, User},
+    envelope::{Dsn, Envelope, Message, Origin, SpoolId, User, quoted},
     failure::{Exit, Failure},
+    protocol::ReadError,
 };
 use authors::Authority;
-use sealane_message::{BROKEN_LINE_FIELD, Field};
-use sealane_types::{MAX_RECIPIENTS, Mailbox, Notify, Returned};
+use recipients::Recipients;
+use sealane_message::{BROKEN_LINE_FIELD, Field, Fields, VALUED_FIELDS};
+use sealane_mutants::mutant;
+use sealane_types::{Mailbox, Notify, Returned};
 use serde::{Deserialize, Serialize};
 use std::{io, path::Path};
 
@@ -34,8 +39,10 @@ use std::{io, path::Path};
 const MAX_ENVID_BYTES: usize = 100;
 /// The fields that Postfix drops by default too (`message_drop_headers`), and our own.
 const DROPPED: [&str; 5] = ["Bcc", "Resent-Bcc", "Return-Path", "Content-Length", BROKEN_LINE_FIELD];
+/// The address literals of this machine.
+const LOOPBACK: [&str; 2] = ["[127.0.0.1]", "[IPv6:::1]"];
 
-/// A function that reads the aliases file, or a file that it includes.
+/// A function that reads the aliases file, a file that it includes, or the list of accounts.
 pub(crate) type ReadFile<'a> = dyn Fn(&Path) -> io::Result<String> + 'a;
 
 /// The options of a call that concern its message.
@@ -71,7 +78,7 @@ pub(crate) struct Stamp {
 pub(crate) struct Composed {
     /// The message. It has no recipients if the aliases of all lead to `/dev/null`.
     pub(crate) message: Message,
-    /// The members of aliases that were skipped, with the reasons.
+    /// What the caller may have meant as recipients and does not get the message, with the reasons.
     pub(crate) warnings: Vec<String>,
 }
 
@@ -81,9 +88,20 @@ impl Site<'_> {
         let Some((name, domain)) = address.rsplit_once('@') else {
             return Some(address);
         };
+        let domain = domain.trim_end_matches('.').to_ascii_lowercase();
         let configured = self.config.local_names.iter().map(|name| name.0.as_str());
-        let mut own = self.names.iter().map(String::as_str).chain(configured);
-        own.any(|own| own.eq_ignore_ascii_case(domain.trim_end_matches('.'))).then_some(name)
+        let mut own = self.names.iter().map(String::as_str).chain(configured).chain(LOOPBACK);
+        // Postfix has `localhost.$mydomain`, where that is the host name without its first label.
+        let is_localhost_in = |parent: &str| {
+            parent == self.config.domain.0.as_str()
+                || own.clone().any(|own| own.split_once('.').is_some_and(|(_, rest)| rest == parent))
+        };
+        let is_localhost = domain.strip_prefix("localhost.").is_some_and(is_localhost_in);
+        (is_localhost || own.any(|own| own.eq_ignore_ascii_case(&domain))).then_some(name)
+    }
+
+    fn hostname(&self) -> &str {
+        self.names.first().map_or("localhost", |name| name)
     }
 
     /// Parses an address. A local name gets the configured domain.
@@ -92,10 +110,27 @@ impl Site<'_> {
             Some(name) => Mailbox::parse(&format!("{name}@{}", self.config.domain.0.as_str())),
             None => Mailbox::parse(address),
         };
-        parsed.ok().filter(Mailbox::is_plain).ok_or_else(|| {
-            let shown: String = address.chars().take(Mailbox::MAX_BYTES).collect();
-            Exit::DataErr.because(format!("{shown:?} is not a valid address"))
-        })
+        parsed.ok().filter(Mailbox::is_plain).ok_or_else(|| invalid_address(address))
+    }
+
+    fn origin(&self, user: &User) -> Origin {
+        if self.config.is_forwarder(&user.name) { Origin::Forwarded } else { Origin::Written }
+    }
+}
+
+fn invalid_address(text: &str) -> Failure {
+    Exit::DataErr.because(format!("{} is not a valid address", quoted(text)))
+}
+
+impl Stamp {
+    fn date(self) -> String {
+        self.time.strftime("%a, %d %b %Y %H:%M:%S +0000").to_string()
+    }
+
+    /// Returns our trace field under this `name`.
+    fn trace(self, name: &str, site: &Site<'_>, user: &User) -> Vec<u8> {
+        let (host, uid, id, date) = (site.hostname(), user.uid.0, self.id, self.date());
+        format!("{name}: by {host} (Sealane sendmail, from userid {uid})\r\n\tid {id}; {date}\r\n").into_bytes()
     }
 }
 
@@ -106,36 +141,77 @@ pub(crate) fn compose(
     call: &Call,
     input: &[u8],
 ) -> Result<Composed, Failure> {
+    let max_bytes = site.config.limits.message_size.0;
+    if input.len() as u64 > max_bytes {
+        return Err(Exit::DataErr.because(ReadError::TooLarge(max_bytes).to_string()));
+    }
     check_dsn(&call.dsn)?;
     let text = lines::repair(input);
-    let lines::Split { fields, body, broken } = lines::split(&text)?;
+    let origin = site.origin(user);
     let authority = Authority::new(site, user)?;
-    let sender = authority.reverse_path(call.sender.as_deref())?;
-    let (pending, warnings) = aliases::expand(site, &recipients(call, &fields)?)?;
+    let lists = Recipients::new(site, call);
+    let (sender, expanded, content) = match origin {
+        Origin::Written => {
+            let split = lines::split(&text)?;
+            let (sender, authors) = authority.decide(call, &split.fields)?;
+            let content = [stamp.trace("Received", site, user), authors, repaired(&lists, stamp, &split)];
+            (sender, lists.expand(&split.fields)?, content.concat())
+        }
+        Origin::Forwarded => {
+            let mut fields = Fields::new(lines::without_separator(&text));
+            let header = Vec::from_iter(fields.by_ref());
+            // By the lack of a Received field, a relay recognises the replies that were written on this machine.
+            let mut content = stamp.trace("X-Received", site, user);
+            content.extend(header.iter().filter(|f| !(call.reads_recipients && f.is_bcc())).flat_map(Field::raw));
+            content.extend(fields.rest());
+            (authority.any_reverse_path(call)?, lists.expand(&header)?, content)
+        }
+    };
+    let envelope = Envelope {
+        sender: sender.map_or_else(String::new, |sender| sender.as_given().to_owned()),
+        pending: expanded.addresses,
+        refused: expanded.refused,
+        dsn: call.dsn.clone(),
+        origin,
+        ..Envelope::new(user.clone(), stamp.time.as_second())
+    };
+    Ok(Composed { message: Message { envelope, content }, warnings: expanded.warnings })
+}
 
-    let date = stamp.time.strftime("%a, %d %b %Y %H:%M:%S +0000");
-    let id = stamp.id;
-    let host = site.names.first().map_or("localhost", |n| n);
-    let mut content =
-        format!("Received: by {host} (Sealane sendmail, from userid {})\r\n\tid {id}; {date}\r\n", user.uid.0)
-            .into_bytes();
-    content.extend(authority.fields(&fields, sender.as_ref(), call.full_name.as_deref())?);
-    for field in &fields {
-        let is_named = |name: &&str| field.is(name);
-        if !DROPPED.iter().chain(&authors::FIELDS).any(is_named) && !is_empty_id(field) {
-            content.extend(completed(site, field).as_deref().unwrap_or(field.raw()));
+/// Checks that the owner of a composed message may still send it, and returns the origin that it has now.
+pub(crate) fn check_again(site: &Site<'_>, message: &Message) -> Result<Origin, Failure> {
+    let owner = &message.envelope.owner;
+    let origin = site.origin(owner);
+    match (message.envelope.origin, origin) {
+        (_, Origin::Forwarded) => {}
+        _ if mutant!(RetriesUnchecked) => {}
+        (Origin::Written, Origin::Written) => Authority::new(site, owner)?.check_composed(message)?,
+        (Origin::Forwarded, Origin::Written) => {
+            return Err(Exit::NoPerm.because(format!("the account {} is no longer a forwarder", owner.name)));
         }
     }
-    let lacks = |name| !fields.iter().any(|f| f.is(name) && !is_empty_id(f));
+    Ok(origin)
+}
+
+/// Returns what follows the authors in an account's own message.
+fn repaired(lists: &Recipients<'_>, stamp: Stamp, split: &lines::Split<'_>) -> Vec<u8> {
+    let lines::Split { fields, body, broken } = split;
+    let is_dropped = |field: &Field<'_>| {
+        let is_named = |name: &&str| field.is(name);
+        DROPPED.iter().chain(&authors::FIELDS).any(is_named)
+            || (VALUED_FIELDS.iter().chain(&["Reply-To"]).any(is_named) && !field.has_usable_value())
+    };
+    let kept = Vec::from_iter(fields.iter().filter(|field| !is_dropped(field)));
+    let mut content = Vec::from_iter(kept.iter().flat_map(|field| lists.completed(field)));
+    let lacks = |name| !kept.iter().any(|field| field.is(name));
     if lacks("Date") {
-        content.extend(format!("Date: {date}\r\n").bytes());
+        content.extend(format!("Date: {}\r\n", stamp.date()).bytes());
     }
     if lacks("Message-ID") {
-        let seconds = stamp.time.as_second();
-        let domain = site.config.domain.0.as_str();
+        let (seconds, id, domain) = (stamp.time.as_second(), stamp.id, lists.site.config.domain.0.as_str());
         content.extend(format!("Message-ID: <{seconds}.{id}@{domain}>\r\n").bytes());
     }
-    match broken.filter(|line| line.cut_bcc.is_some() || lines::may_concern_rules(&fields, body)) {
+    match broken.filter(|line| line.cut_bcc.is_some() || lines::may_concern_rules(fields, body)) {
         Some(line) => {
             content.extend(format!("{BROKEN_LINE_FIELD}: {}\r\n\r\n", line.number).bytes());
             // The field stays with the rest of its list, so that the message is refused for it.
@@ -143,24 +219,8 @@ pub(crate) fn compose(
         }
         None => content.extend(b"\r\n"),
     }
-    content.extend(body);
-
-    let envelope = Envelope {
-        owner: user.clone(),
-        arrived_s: stamp.time.as_second(),
-        sender: sender.map_or_else(String::new, |sender| sender.as_given().to_owned()),
-        pending,
-        refused: Vec::new(),
-        dsn: call.dsn.clone(),
-        is_notice: false,
-    };
-    let message = Message { envelope, content };
-    Ok(Composed { message, warnings })
-}
-
-/// Whether this is a Message-ID without a value, with which a relay would not recognise a retry.
-fn is_empty_id(field: &Field<'_>) -> bool {
-    field.is("Message-ID") && sealane_types::message_id_field(field.value()).is_empty()
+    content.extend(*body);
+    content
 }
 
 fn check_dsn(dsn: &Dsn) -> Result<(), Failure> {
@@ -175,40 +235,4 @@ fn check_dsn(dsn: &Dsn) -> Result<(), Failure> {
         return Ok(());
     };
     Err(Exit::Usage.because(fault))
-}
-
-/// Returns the recipients in the arguments and, with `-t`, those in the header.
-fn recipients(call: &Call, fields: &[Field<'_>]) -> Result<Vec<String>, Failure> {
-    let mut lists = call.recipients.clone();
-    if call.reads_recipients {
-        let values = |names: [&str; 3]| -> Vec<String> {
-            let named = fields.iter().filter(|f| names.iter().any(|n| f.is(n)));
-            named.map(Field::text).collect()
-        };
-        // The earlier recipients of a resent message already have it (RFC 5322 section 3.6.6).
-        let resent = values(["Resent-To", "Resent-Cc", "Resent-Bcc"]);
-        lists.extend(if resent.is_empty() { values(["To", "Cc", "Bcc"]) } else { resent });
-    }
-    let all: Vec<String> =
-        lists.iter().flat_map(|list| address_list::addresses(list)).take(MAX_RECIPIENTS + 1).collect();
-    match all.len() {
-        0 if call.reads_recipients => Err(Exit::DataErr.because("the header names no recipient")),
-        0 => Err(Exit::Usage.because("name a recipient, or use -t")),
-        1..=MAX_RECIPIENTS => Ok(all),
-        _ => Err(too_many_recipients()),
-    }
-}
-
-fn too_many_recipients() -> Failure {
-    Exit::DataErr.because(format!("a message has at most {MAX_RECIPIENTS} recipients"))
-}
-
-/// Returns a To or Cc field that has only bare names, such as `To: root`, with full addresses.
-fn completed(site: &Site<'_>, field: &Field<'_>) -> Option<Vec<u8>> {
-    let name = ["To", "Cc"].into_iter().find(|name| field.is(name))?;
-    let value = Some(field.text()).filter(|value| !value.contains(['@', ':']))?;
-    let qualified = |name: &String| Some(site.qualify(name).ok()?.as_given().to_owned());
-    let names = address_list::addresses(&value);
-    let all: Vec<String> = names.iter().map(qualified).collect::<Option<_>>()?;
-    (!all.is_empty()).then(|| format!("{name}: {}\r\n", all.join(",\r\n ")).into_bytes())
 }

@@ -1,5 +1,8 @@
 //! The configuration file, which the service reads, or `sendmail` itself where it submits directly.
-use crate::failure::{Exit, Failure};
+use crate::{
+    envelope::Origin,
+    failure::{Exit, Failure},
+};
 use sealane_runtime::server_trust::server_name;
 use sealane_smtp::client::{Login, Secret};
 use sealane_types::{DAY_SECONDS, DomainName, KeyPin, Mailbox};
@@ -35,6 +38,11 @@ pub(crate) struct Config {
     /// The addresses that each account may use besides its own. Without an entry, root may use all.
     #[serde(default)]
     pub(crate) senders: BTreeMap<String, Vec<SenderPattern>>,
+    /// Whether mail with a sender or author that its account may not use is sent under the account's own address.
+    #[serde(default)]
+    pub(crate) rewrite_senders: bool,
+    #[serde(default)]
+    pub(crate) forwarders: Option<Forwarders>,
     /// Further names of this machine.
     #[serde(default)]
     pub(crate) local_names: Vec<Domain>,
@@ -75,6 +83,10 @@ impl Config {
             "domain: give the whole name, such as example.org"
         } else if names.iter().any(|name| server_name(name).is_none()) {
             "tls.names: give host names or IP addresses"
+        } else if config.is_forwarder("root") {
+            "forwarders.accounts: root cannot be one, because it writes the notices"
+        } else if config.login.iter().zip(&config.forwarders).any(|(own, other)| own.username == other.login.username) {
+            "forwarders.login: name a Submitter of its own, which has onlyForwards: true"
         } else if !(1..=MAX_MESSAGE_BYTES).contains(&limits.message_size.0) {
             "limits.messageSize: give at most 256MiB, and more than 0"
         } else if limits.messages_per_user == 0 || limits.size_per_user < limits.message_size {
@@ -89,6 +101,30 @@ impl Config {
         };
         Err(fault.to_owned())
     }
+
+    pub(crate) fn is_forwarder(&self, account: &str) -> bool {
+        self.forwarders.as_ref().is_some_and(|forwarders| forwarders.accounts.iter().any(|name| name == account))
+    }
+
+    /// Returns the login for mail of this origin. Forwarded mail never gets the other one, for which a relay would sign it.
+    pub(crate) fn login_for(&self, origin: Origin) -> Result<Option<&Credentials>, String> {
+        match (origin, &self.forwarders) {
+            (Origin::Written, _) => Ok(self.login.as_ref()),
+            (Origin::Forwarded, Some(forwarders)) => Ok(Some(&forwarders.login)),
+            (Origin::Forwarded, None) => {
+                Err("this is a forwarder's mail, and sendmail.yaml has no forwarders".to_owned())
+            }
+        }
+    }
+}
+
+/// The accounts that pass on the mail of others, as Dovecot's does for Sieve.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Forwarders {
+    accounts: Vec<String>,
+    /// A Submitter with `onlyForwards`.
+    login: Credentials,
 }
 
 #[derive(Debug, Clone, Deserialize)]
@@ -187,6 +223,8 @@ pub(crate) struct Limits {
     pub(crate) message_size: ByteSize,
     pub(crate) messages_per_user: usize,
     pub(crate) size_per_user: ByteSize,
+    pub(crate) refused_per_user: usize,
+    pub(crate) refused_size_per_user: ByteSize,
     /// The timeout for each step with a relay, and for the transfer of a request or its reply.
     pub(crate) timeout: ConfigSpan,
     /// The longest time between two attempts for a message.
@@ -199,6 +237,8 @@ impl Default for Limits {
             message_size: ByteSize(50 << 20),
             messages_per_user: 10_000,
             size_per_user: ByteSize(256 << 20),
+            refused_per_user: 1000,
+            refused_size_per_user: ByteSize(100 << 20),
             timeout: ConfigSpan(Duration::from_secs(60)),
             retry_interval: ConfigSpan(Duration::from_secs(60)),
         }
@@ -218,15 +258,16 @@ impl SenderPattern {
     pub(crate) fn matches(&self, address: &Mailbox) -> bool {
         match self {
             Self::Any => true,
-            // A mail program may display a quoted or encoded local part as another address.
-            Self::Domain(domain) => {
-                let local = address.local_part();
-                let is_disguised = local.starts_with('"') || local.contains("=?");
-                address.domain() == Some(domain) && !is_disguised
-            }
+            Self::Domain(domain) => address.domain() == Some(domain) && !is_disguised(address),
             Self::Address(allowed) => allowed.eq_ignore_ascii_case(address.as_given()),
         }
     }
+}
+
+/// Whether a mail program may display an address as another one, because its local part is quoted or encoded.
+pub(crate) fn is_disguised(address: &Mailbox) -> bool {
+    let local = address.local_part();
+    local.starts_with('"') || local.contains("=?")
 }
 
 impl TryFrom<String> for SenderPattern {
@@ -268,6 +309,12 @@ mod tests {
             ("tls: { verify: false }", "verify"),
             ("tls: { names: ['a b'] }", "tls.names"),
             ("senders: { ann: [ann] }", "user@domain"),
+            ("forwarders: { accounts: [vmail] }", "login"),
+            ("forwarders: { accounts: [root], login: { username: a, password: b } }", "root"),
+            (
+                "login: { username: a, password: b }\nforwarders: { accounts: [], login: { username: a, password: b } }",
+                "onlyForwards",
+            ),
             ("limits: { messageSize: 1GiB }", "messageSize"),
             ("limits: { sizePerUser: 1MiB }", "sizePerUser"),
             ("limits: { retryInterval: 0s }", "retryInterval"),

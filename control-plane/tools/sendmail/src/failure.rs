@@ -1,4 +1,5 @@
 //! Why a call has failed, with the exit code that its caller expects.
+use crate::envelope::SpoolId;
 use serde::{Deserialize, Serialize};
 
 /// An exit code of sysexits.h.
@@ -27,4 +28,12 @@ impl Exit {
 pub(crate) struct Failure {
     pub(crate) exit: Exit,
     pub(crate) text: String,
+}
+
+impl Failure {
+    /// Joins the failures of a request about several messages. The first one gives the exit code.
+    pub(crate) fn of_several(faults: &[(SpoolId, Self)]) -> Result<(), Self> {
+        let lines = Vec::from_iter(faults.iter().map(|(id, fault)| format!("{id}: {fault}")));
+        faults.first().map_or(Ok(()), |(_, first)| Err(first.exit.because(lines.join("\n"))))
+    }
 }

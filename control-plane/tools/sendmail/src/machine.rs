@@ -1,17 +1,18 @@
 //! Reads this machine's names, accounts and aliases.
 use crate::{
-    compose::{self, Call, Composed, Site, Stamp},
+    compose::{Site, Stamp},
     config::Config,
     envelope::{SpoolId, Uid, User},
-    failure::Failure,
 };
 use nix::fcntl::OFlag;
+use sealane_postfix_import::alias_file;
 use sealane_types::DomainName;
 use std::{
+    collections::BTreeSet,
     fs::{self, OpenOptions},
     io::{self, Read},
     os::unix::fs::{MetadataExt, OpenOptionsExt},
-    path::Path,
+    path::{Path, PathBuf},
     process::Stdio,
     time::Duration,
 };
@@ -95,17 +96,46 @@ pub(crate) fn read_aliases(path: &Path) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// Calls `compose` with this machine's present names and aliases, the time and a new id. Blocks.
-pub(crate) fn with_site<T>(config: &Config, compose: impl FnOnce(&Site<'_>, Stamp) -> T) -> (SpoolId, T) {
-    let stamp = Stamp { id: SpoolId(rand::random()), time: jiff::Timestamp::now() };
-    let site = Site { config, names: &names(), read: &read_aliases };
-    (stamp.id, compose(&site, stamp))
+/// The `.forward` files of this machine. None is followed, because the service has no right to read home directories.
+#[derive(Debug, Default)]
+pub(crate) struct ForwardFiles {
+    pub(crate) found: Vec<PathBuf>,
+    /// The number of home directories into which this account cannot look.
+    pub(crate) closed_homes: usize,
 }
 
-/// Composes the message of a call on this machine. Blocks.
-pub(crate) fn compose(config: &Config, user: &User, call: &Call, input: &[u8]) -> Result<(SpoolId, Composed), Failure> {
-    let (id, composed) = with_site(config, |site, stamp| compose::compose(site, stamp, user, call, input));
-    Ok((id, composed?))
+/// Searches the home directories for `.forward` and `.forward+extension`. Blocks.
+pub(crate) fn forward_files() -> ForwardFiles {
+    forward_files_in(Path::new("/etc/passwd"), Path::new("/home"))
+}
+
+/// The folders in `homes` count too, because the accounts of a directory service are not in `passwd`.
+fn forward_files_in(passwd: &Path, homes: &Path) -> ForwardFiles {
+    let passwd = String::from_utf8_lossy(&fs::read(passwd).unwrap_or_default()).into_owned();
+    let listed = fs::read_dir(homes).into_iter().flatten().flatten().map(|entry| entry.path());
+    let all = BTreeSet::from_iter(alias_file::accounts(&passwd).map(|(_, home)| PathBuf::from(home)).chain(listed));
+    let mut files = ForwardFiles::default();
+    for home in all {
+        match fs::read_dir(home) {
+            Ok(entries) => {
+                let is_forward =
+                    |entry: &fs::DirEntry| entry.file_name().to_string_lossy().split('+').next() == Some(".forward");
+                files.found.extend(entries.flatten().filter(is_forward).map(|entry| entry.path()));
+            }
+            Err(error) => files.closed_homes += usize::from(error.kind() == io::ErrorKind::PermissionDenied),
+        }
+    }
+    files
+}
+
+/// Returns the time and a new id.
+pub(crate) fn stamp() -> Stamp {
+    Stamp { id: SpoolId(rand::random()), time: jiff::Timestamp::now() }
+}
+
+/// Calls `compose` with this machine's present names and aliases. Blocks.
+pub(crate) fn with_site<T>(config: &Config, compose: impl FnOnce(&Site<'_>) -> T) -> T {
+    compose(&Site { config, names: &names(), read: &read_aliases })
 }
 
 #[cfg(test)]
@@ -127,6 +157,19 @@ mod tests {
         let passwd = b"root:x:0:0::/:/bin/sh\nann:x:1000:33::/:\nwww-data:x:33:33::/:\n";
         assert_eq!(name_in(passwd, Uid(33)).unwrap(), "www-data");
         assert_eq!(name_in(passwd, Uid(7)), None);
+    }
+
+    #[test]
+    fn a_forward_file_is_found_in_every_home() {
+        let root = tempfile::tempdir().unwrap();
+        let path = |name: &str| root.path().join(name);
+        for file in ["root/.forward", "home/ann/.forward+lists", "home/bob/.forward.old"] {
+            fs::create_dir_all(path(file).parent().unwrap()).unwrap();
+            fs::write(path(file), "x").unwrap();
+        }
+        fs::write(path("passwd"), format!("root:x:0:0::{}:/bin/sh\n", path("root").display())).unwrap();
+        let found = forward_files_in(&path("passwd"), &path("home")).found;
+        assert_eq!(found, [path("home/ann/.forward+lists"), path("root/.forward")]);
     }
 
     #[test]

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-const MAGIC: [u8; 8] = *b"SLSEND01";
+pub(crate) const MAGIC: [u8; 8] = *b"SLSEND01";
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Request {
@@ -39,7 +39,30 @@ pub(crate) type Reply = Result<Success, Failure>;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Success {
     Done,
+    Sent(Sent),
+    /// All messages in the spool.
     Listing(Vec<Listed>),
+    /// The caller's messages, and the totals of the others.
+    PartialListing(Vec<Listed>, Others),
+}
+
+/// A message that is in the spool or with a relay.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Sent {
+    pub(crate) id: String,
+    /// What does not get the message, with the reasons.
+    pub(crate) warnings: Vec<String>,
+}
+
+/// The totals of the messages in the spool that the caller may not see.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Others {
+    pub messages: usize,
+    pub bytes: u64,
+    /// How many of them were refused for a recipient, or cannot be read.
+    pub refused: usize,
+    /// When the oldest one arrived, in seconds since 1970.
+    pub oldest_s: Option<i64>,
 }
 
 /// A message in the spool.
@@ -53,6 +76,9 @@ pub(crate) struct Listed {
     /// Why the last attempt has failed.
     pub(crate) reason: Option<String>,
 }
+
+/// Maximum size of a request without its message, in bytes. It is mostly the recipients.
+pub(crate) const MAX_HEAD_BYTES: u64 = 1 << 20;
 
 /// The largest parts of a frame that a reader accepts, in bytes.
 #[derive(Debug, Clone, Copy)]

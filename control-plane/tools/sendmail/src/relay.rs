@@ -1,7 +1,7 @@
 //! Drives the SMTP client session on a connection to a relay.
 use crate::{
-    config::{Config, RelayAddress, Tls},
-    envelope::{Message, describe},
+    config::{Config, Credentials, RelayAddress, Tls},
+    envelope::{Message, Origin, describe},
 };
 use bytes::BytesMut;
 use sealane_runtime::server_trust::{OWN_RELAY_NAME, Roots, ServerTrust, server_name, use_system_roots};
@@ -37,11 +37,12 @@ enum Pause {
 
 impl Connection {
     /// Connects and logs in to the first relay with which that succeeds. The error has the reason for each.
-    pub(crate) async fn open(config: &Config, hostname: &str) -> Result<Self, String> {
+    pub(crate) async fn open(config: &Config, origin: Origin, hostname: &str) -> Result<Self, String> {
+        let login = config.login_for(origin)?;
         use_system_roots(config.system_roots);
         let mut reasons = Vec::new();
         for relay in &config.relays {
-            match Box::pin(Self::open_one(config, hostname, relay)).await {
+            match Box::pin(Self::open_one(config, login, hostname, relay)).await {
                 Ok(connection) => return Ok(connection),
                 Err(error) => reasons.push(format!("{relay}: {error}")),
             }
@@ -49,7 +50,12 @@ impl Connection {
         Err(reasons.join("; "))
     }
 
-    async fn open_one(config: &Config, hostname: &str, relay: &RelayAddress) -> io::Result<Self> {
+    async fn open_one(
+        config: &Config,
+        login: Option<&Credentials>,
+        hostname: &str,
+        relay: &RelayAddress,
+    ) -> io::Result<Self> {
         let timeout = config.limits.timeout.0;
         let tcp = within(timeout, TcpStream::connect((&*relay.host, relay.port))).await?;
         tcp.set_nodelay(true)?;
@@ -66,7 +72,7 @@ impl Connection {
                 hostname: hostname.to_owned(),
                 implicit_tls: relay.has_implicit_tls(),
                 peer: PeerKind::Submission,
-                login: config.login.as_ref().map(|c| Arc::new(c.login())),
+                login: login.map(|c| Arc::new(c.login())),
             }),
             stream: if relay.has_implicit_tls() { secure(Box::new(tcp)).await? } else { Box::new(tcp) },
             timeout,

@@ -1,19 +1,25 @@
 //! The spool service. It has a task for each caller (`requests`), and one that submits messages (`delivery`).
+//!
+//! With an invalid configuration, it only keeps the mail of the callers that are waiting, and then fails. systemd starts it
+//! again, and the first service with a valid configuration composes that mail.
+mod admission;
 mod delivery;
+mod notices;
 mod requests;
 
 use crate::{
-    config::Config,
-    envelope::Uid,
+    config::{Config, Limits},
+    envelope::{Refusal, SpoolId, Uid, User},
     failure::{Exit, Failure},
     spool::{SharedSpool, Spool},
 };
+use notices::Notices;
 use std::{
     collections::HashMap,
     io,
     os::{fd::AsFd, unix},
     path::Path,
-    sync::Arc,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
 use tokio::{
@@ -28,27 +34,79 @@ const ACTIVE_PER_USER: usize = 2;
 const MAX_CONNECTIONS_PER_USER: usize = 512;
 /// The pause after `accept` has failed, as it does while no file descriptor is free.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
+/// How long a service with an invalid configuration accepts callers.
+const UNCONFIGURED_LIFETIME: Duration = Duration::from_secs(1);
 
 /// What the tasks share.
 #[derive(Debug)]
 struct Service {
-    config: Config,
+    config: Result<Arc<Config>, Failure>,
+    limits: Limits,
     spool: SharedSpool,
-    /// Tells the delivery task that a message may have become due.
+    notices: Mutex<Notices>,
+    /// Tells the delivery task that a message or a notice may have become due.
     wake: Notify,
 }
 
+impl Service {
+    fn new(config: Result<Config, Failure>, folder: &Path) -> io::Result<Self> {
+        let limits = config.as_ref().map_or_else(|_| Limits::default(), |config| config.limits);
+        let now = Instant::now();
+        let spool = Spool::open(folder, limits, now)?;
+        let mut notices = Notices::default();
+        for (_, envelope) in spool.envelopes().filter(|(_, e)| !e.refused.is_empty() && !e.is_postponed()) {
+            let age_s = jiff::Timestamp::now().as_second().saturating_sub(envelope.arrived_s);
+            notices.assume_told(envelope.owner.uid, Duration::from_secs(age_s.try_into().unwrap_or(0)), now);
+        }
+        let (spool, notices) = (SharedSpool::new(spool), Mutex::new(notices));
+        Ok(Self { config: config.map(Arc::new), limits, spool, notices, wake: Notify::new() })
+    }
+
+    fn notices(&self) -> MutexGuard<'_, Notices> {
+        self.notices.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Logs the refusals of a message, and has root told of them. It has no `id` if it is lost.
+    fn report(&self, owner: &User, id: Option<SpoolId>, refusals: &[Refusal]) {
+        for Refusal { recipient, reply } in refusals {
+            tracing::error!(
+                id = id.map(tracing::field::display),
+                uid = owner.uid.0,
+                recipient,
+                reply,
+                "message refused"
+            );
+        }
+        if !refusals.is_empty() {
+            self.notices().add(owner, id, refusals, Instant::now());
+            self.wake.notify_one();
+        }
+    }
+}
+
 /// Serves the listening socket on standard input until SIGTERM or SIGINT.
-pub(crate) async fn run(config: Config, folder: &Path) -> Result<(), Failure> {
+pub(crate) async fn run(config: Result<Config, Failure>, folder: &Path) -> Result<(), Failure> {
     let stop = sealane_runtime::shutdown::token();
     let log = tracing_subscriber::fmt().with_writer(io::stderr);
     log.with_ansi(false).with_target(false).without_time().init();
-    let listener = inherited_listener()
-        .map_err(|error| Exit::Usage.because(format!("standard input must be a listening Unix socket: {error}")))?;
-    let spool = Spool::open(folder, config.limits, Instant::now())
-        .map_err(|error| Exit::IoErr.because(format!("{}: {error}", folder.display())))?;
-    let service = Arc::new(Service { config, spool: SharedSpool::new(spool), wake: Notify::new() });
-    let delivery = tokio::spawn(delivery::run(service.clone()));
+    let opened = inherited_listener()
+        .map_err(|error| Exit::Usage.because(format!("standard input must be a listening Unix socket: {error}")));
+    let listener = opened.map_err(|failure| config.as_ref().err().cloned().unwrap_or(failure))?;
+    let service =
+        Service::new(config, folder).map_err(|error| Exit::IoErr.because(format!("{}: {error}", folder.display())));
+    let service = Arc::new(service?);
+    let delivery = tokio::spawn({
+        let (service, stop) = (service.clone(), stop.clone());
+        async move {
+            if let Ok(config) = &service.config {
+                admission::compose_postponed(&service).await;
+                delivery::run(&service, config).await;
+            } else {
+                tokio::time::sleep(UNCONFIGURED_LIFETIME).await;
+                stop.cancel();
+            }
+        }
+    });
     let mut callers = JoinSet::new();
     let mut turns = Turns::default();
     loop {
@@ -69,11 +127,11 @@ pub(crate) async fn run(config: Config, folder: &Path) -> Result<(), Failure> {
         }
     }
     // Callers that have been accepted get their replies. Later ones wait in systemd's socket for the next service.
-    let _ = tokio::time::timeout(service.config.limits.timeout.0, callers.join_all()).await;
+    let _ = tokio::time::timeout(service.limits.timeout.0, callers.join_all()).await;
     // An attempt that ends here is repeated, which `deduplicate` makes harmless.
     delivery.abort();
     let _ = delivery.await;
-    Ok(())
+    service.config.clone().map(drop)
 }
 
 /// Takes the socket of `StandardInput=socket`. The one that `LISTEN_FDS` names could be had only with unsafe code.

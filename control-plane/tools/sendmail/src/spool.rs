@@ -3,15 +3,16 @@
 //! All methods block. The service calls them through [`SharedSpool`].
 mod file;
 mod folder;
+mod shares;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests;
 
 use crate::{
     config::Limits,
-    envelope::{Envelope, Message, SpoolId, Uid},
+    envelope::{Envelope, Message, Origin, SpoolId, Uid},
     failure::{Exit, Failure},
-    protocol::{Listed, Selection},
+    protocol::{Listed, Others, Selection},
 };
 use folder::Folder;
 use std::{
@@ -82,20 +83,20 @@ impl Spool {
         Ok(Self { folder, limits, entries })
     }
 
-    /// Adds a message if its owner's share has room. When this returns, the message survives a power loss.
+    /// Adds a message if its owner's share has room. When this returns, the message survives a power loss. It replaces an
+    /// uncomposed message with this id.
     pub(crate) fn add(&mut self, id: SpoolId, message: &Message, now: Instant) -> Result<(), Failure> {
-        let owner = &message.envelope.owner;
         let bytes = file::encode(message);
-        let own = self.entries.values().filter(|entry| entry.owner() == Some(owner.uid));
-        let (count, used) = own.fold((0, 0), |(count, used), e| (count + 1, used + e.size));
         let size = bytes.len() as u64;
-        if count >= self.limits.messages_per_user || used + size > self.limits.size_per_user.0 {
-            return Err(Exit::TempFail
-                .because(format!("the account {} has used up its share of the spool: see mailq", owner.name)));
-        }
+        let owner = message.envelope.owner.uid;
+        let own = self.entries.iter().filter(|(other, entry)| **other != id && entry.owner() == Some(owner));
+        let own = own.filter_map(|(_, entry)| Some((entry.envelope.as_ref()?, entry.size)));
+        shares::admit(&self.limits, own, (&message.envelope, size))?;
         if let Err(error) = self.folder.write(id, &bytes) {
             // If only the last sync has failed, the file is there, and would be sent after a restart.
-            let _ = self.folder.remove(id);
+            if !self.entries.contains_key(&id) {
+                let _ = self.folder.remove(id);
+            }
             return Err(unusable(&error));
         }
         let entry = Entry::new(Some(message.envelope.clone()), size, now);
@@ -103,14 +104,26 @@ impl Spool {
         Ok(())
     }
 
-    /// Returns the messages that are due: the oldest of each account, then the second of each, and so on. So the
+    /// Returns the envelopes of the messages whose files could be read.
+    pub(crate) fn envelopes(&self) -> impl Iterator<Item = (SpoolId, &Envelope)> {
+        self.entries.iter().filter_map(|(id, entry)| Some((*id, entry.envelope.as_ref()?)))
+    }
+
+    /// Whether the message `id` is there, and nobody has composed it yet.
+    pub(crate) fn is_uncomposed(&self, id: SpoolId) -> bool {
+        self.entries.get(&id).and_then(|entry| entry.envelope.as_ref()).is_some_and(|e| e.uncomposed.is_some())
+    }
+
+    /// Returns the messages of this `origin` that are due: the oldest of each account, then the second of each, and so on. So the
     /// backlog of one account does not delay the others.
-    pub(crate) fn due(&self, now: Instant) -> Vec<SpoolId> {
+    pub(crate) fn due(&self, origin: Origin, now: Instant) -> Vec<SpoolId> {
         let mut due: Vec<_> = self
             .entries
             .iter()
             .filter(|(_, entry)| entry.is_pending() && entry.due <= now)
-            .filter_map(|(id, e)| e.envelope.as_ref().map(|e| (e.arrived_s, e.owner.uid.0, *id)))
+            .filter_map(|(id, e)| {
+                e.envelope.as_ref().filter(|e| e.origin == origin).map(|e| (e.arrived_s, e.owner.uid.0, *id))
+            })
             .collect();
         due.sort_unstable();
         let mut turns = BTreeMap::<u32, usize>::new();
@@ -185,7 +198,7 @@ impl Spool {
             .map(|(id, entry)| Listed {
                 id: *id,
                 size: entry.size,
-                envelope: entry.envelope.clone(),
+                envelope: entry.envelope.clone().map(|envelope| Envelope { uncomposed: None, ..envelope }),
                 reason: entry.reason.clone(),
             })
             .collect();
@@ -193,8 +206,18 @@ impl Spool {
         listed
     }
 
+    pub(crate) fn others(&self, caller: Uid) -> Others {
+        let hidden = || self.entries.values().filter(|entry| !entry.is_visible_to(caller));
+        Others {
+            messages: hidden().count(),
+            bytes: hidden().map(|entry| entry.size).sum(),
+            refused: hidden().filter(|entry| entry.envelope.as_ref().is_none_or(|e| !e.refused.is_empty())).count(),
+            oldest_s: hidden().filter_map(|entry| Some(entry.envelope.as_ref()?.arrived_s)).min(),
+        }
+    }
+
     /// Returns the selected messages. Another account's message gets the same error as one that does not exist.
-    fn select(&self, caller: Uid, selection: Selection) -> Result<Vec<SpoolId>, Failure> {
+    pub(crate) fn select(&self, caller: Uid, selection: Selection) -> Result<Vec<SpoolId>, Failure> {
         let visible = self.entries.iter().filter(|(_, e)| e.is_visible_to(caller));
         let selected = visible.filter(|(id, entry)| match selection {
             Selection::One(wanted) => **id == wanted,
@@ -220,28 +243,33 @@ impl Spool {
         visible.for_each(|entry| entry.due = now);
     }
 
-    pub(crate) fn retry(&mut self, caller: Uid, selection: Selection, now: Instant) -> Result<(), Failure> {
-        for id in self.select(caller, selection)? {
-            self.change(id, |envelope| {
-                let refused = envelope.refused.drain(..);
-                envelope.pending.extend(refused.map(|r| r.recipient));
-            });
-            self.entries.entry(id).and_modify(|entry| entry.due = now);
-        }
-        Ok(())
+    /// Makes a composed message due, for its refused recipients too. Returns whether any of them remains refused.
+    pub(crate) fn retry(&mut self, id: SpoolId, origin: Origin, now: Instant) -> bool {
+        self.entries.entry(id).and_modify(|entry| entry.due = now);
+        let retried = self.change(id, |envelope| {
+            envelope.origin = origin;
+            envelope.retry();
+            !envelope.refused.is_empty()
+        });
+        retried.unwrap_or(false)
     }
 
     pub(crate) fn delete(&mut self, caller: Uid, selection: Selection) -> Result<(), Failure> {
+        let mut faults = Vec::new();
         for id in self.select(caller, selection)? {
-            self.folder.remove(id).map_err(|error| unusable(&error))?;
-            self.entries.remove(&id);
-            tracing::info!(%id, by_uid = caller.0, "message deleted");
+            match self.folder.remove(id) {
+                Ok(()) => {
+                    self.entries.remove(&id);
+                    tracing::info!(%id, by_uid = caller.0, "message deleted");
+                }
+                Err(error) => faults.push((id, unusable(&error))),
+            }
         }
-        Ok(())
+        Failure::of_several(&faults)
     }
 }
 
-fn unusable(error: &io::Error) -> Failure {
+pub(crate) fn unusable(error: &io::Error) -> Failure {
     Exit::TempFail.because(format!("the spool: {error}"))
 }
 

@@ -16,6 +16,8 @@ const IGNORED: &str = "GUmnv";
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Mode {
     Send(Call, End),
+    /// Speak SMTP on standard input and output. Each message gets these options.
+    Smtp(Call),
     Manage(Request),
     CheckAliases,
     Serve(PathBuf),
@@ -64,7 +66,7 @@ pub(super) fn parse(program: Program, arguments: impl Iterator<Item = String>) -
                 ('b', "p") => mode = Some(Mode::Manage(Request::List)),
                 ('b', "i") | ('I', _) => mode = Some(Mode::CheckAliases),
                 ('q', "") => mode = Some(Mode::Manage(Request::Flush)),
-                ('b', "s") => return Err("-bs is not supported: use -t -i".to_owned()),
+                ('b', "s") => mode = Some(Mode::Smtp(Call::default())),
                 ('b' | 'q', _) => return Err(format!("-{letter}{value} is not supported")),
                 _ if WITH_VALUE.contains(letter) || IGNORED.contains(letter) => {}
                 _ => return Err(format!("{argument:?} has an unknown option: see --help")),
@@ -74,6 +76,7 @@ pub(super) fn parse(program: Program, arguments: impl Iterator<Item = String>) -
     match mode {
         None if call.recipients.is_empty() && !call.reads_recipients => Err("name a recipient, or use -t".to_owned()),
         None => Ok(Mode::Send(call, end)),
+        Some(Mode::Smtp(_)) if call.recipients.is_empty() => Ok(Mode::Smtp(Call { reads_recipients: false, ..call })),
         Some(mode) if call.recipients.is_empty() => Ok(mode),
         Some(_) => Err("this mode takes no recipients".to_owned()),
     }
@@ -144,7 +147,7 @@ mod tests {
             "-f",
             "-t -X/var/www/a.php",
             "-C/tmp/a.cf root",
-            "-bs",
+            "-bs root",
             "-bd",
             "-q30m",
             "-bp root",

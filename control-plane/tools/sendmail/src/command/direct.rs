@@ -1,31 +1,29 @@
 //! Submission without a spool. The exit code is all that the caller learns, so it is 0 only if a relay has accepted
-//! the message for every recipient.
+//! the message for every valid recipient.
 use crate::{
-    compose::Call,
+    compose::{self, Call, Composed},
     config::Config,
     envelope::Uid,
     failure::{Exit, Failure},
     machine,
-    protocol::ReadError,
+    protocol::Sent,
     relay::Connection,
 };
 use sealane_smtp::client::RecipientOutcome;
 use sealane_types::classifier::Stage;
 use tokio::net::UnixStream;
 
-pub(super) async fn send(config: &Config, call: &Call, input: &[u8]) -> Result<(), Failure> {
-    let max_bytes = config.limits.message_size.0;
-    if input.len() as u64 > max_bytes {
-        return Err(Exit::DataErr.because(ReadError::TooLarge(max_bytes).to_string()));
-    }
+pub(super) async fn send(config: &Config, call: &Call, input: &[u8]) -> Result<Sent, Failure> {
     let user = machine::user(own_uid()?).await;
-    let (_, composed) = machine::compose(config, &user, call, input)?;
-    composed.warnings.iter().for_each(|text| super::warn(text));
-    let mut message = composed.message;
+    let stamp = machine::stamp();
+    let Composed { mut message, warnings } =
+        machine::with_site(config, |site| compose::compose(site, stamp, &user, call, input))?;
+    // The warnings name the entries that are no addresses.
+    message.envelope.refused.clear();
     let mut exit = Exit::Unavailable;
     // A relay limits the recipients of a transaction, so go on while it accepts some.
     while !message.envelope.pending.is_empty() {
-        let opened = Connection::open(config, &machine::hostname()).await;
+        let opened = Connection::open(config, message.envelope.origin, &machine::hostname()).await;
         let mut connection = opened.map_err(|why| Exit::TempFail.because(why))?;
         let outcomes = connection.submit(&message).await;
         connection.quit().await;
@@ -39,7 +37,11 @@ pub(super) async fn send(config: &Config, call: &Call, input: &[u8]) -> Result<(
     }
     let refused: Vec<String> =
         message.envelope.refused.iter().map(|r| format!("{}: {}", r.recipient, r.reply)).collect();
-    if refused.is_empty() { Ok(()) } else { Err(exit.because(refused.join("; "))) }
+    if refused.is_empty() {
+        Ok(Sent { id: stamp.id.to_string(), warnings })
+    } else {
+        Err(exit.because([refused, warnings].concat().join("; ")))
+    }
 }
 
 fn is_unknown_recipient(outcome: &RecipientOutcome) -> bool {

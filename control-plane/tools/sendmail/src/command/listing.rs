@@ -1,8 +1,11 @@
-//! The output of `mailq`. Its first and last lines are Postfix's, because monitoring scripts look for them.
-use crate::protocol::Listed;
+//! The output of `mailq`. Its first and last lines are Postfix's, because monitoring scripts look for them. The line before
+//! the last is Sendmail's, which `check_mailq` expects on a machine without Postfix's folders.
+use crate::protocol::{Listed, Others};
 
-pub(super) fn render(messages: &[Listed]) -> String {
-    if messages.is_empty() {
+/// Lists `messages`. The totals include the `others`.
+pub(super) fn render(messages: &[Listed], others: Others) -> String {
+    let count = messages.len() + others.messages;
+    if count == 0 {
         return "Mail queue is empty\n".to_owned();
     }
     let mut lines = vec!["----Queue ID----- --Size-- --Arrival Time (UTC)- -Sender/Recipient-------".to_owned()];
@@ -31,9 +34,12 @@ pub(super) fn render(messages: &[Listed]) -> String {
         }
         lines.push(String::new());
     }
-    let kib = messages.iter().map(|message| message.size).sum::<u64>() / 1024;
-    let count = messages.len();
-    let plural = if messages.len() == 1 { "" } else { "s" };
+    if others.messages > 0 {
+        lines.push(format!("(messages of other accounts, which only root sees: {})\n", others.messages));
+    }
+    let kib = (messages.iter().map(|message| message.size).sum::<u64>() + others.bytes) / 1024;
+    let plural = if count == 1 { "" } else { "s" };
+    lines.push(format!("\t\tTotal requests: {count}"));
     lines.push(format!("-- {kib} Kbytes in {count} Request{plural}.\n"));
     lines.join("\n")
 }

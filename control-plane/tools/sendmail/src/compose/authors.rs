@@ -2,24 +2,24 @@
 //!
 //! A relay sees one Submitter for the whole machine, and signs for any of its addresses. So this is the only place
 //! where the accounts can be told apart.
-use super::{Site, address_list};
+use super::{Call, Site, invalid_address};
 use crate::{
-    config::SenderPattern,
-    envelope::{Uid, User},
+    config::{SenderPattern, is_disguised},
+    envelope::{Message, Uid, User},
     failure::{Exit, Failure},
 };
-use data_encoding::BASE64;
-use sealane_message::{Field, address, decode_field_text};
-use sealane_types::{Mailbox, displayable};
+use sealane_message::{
+    Field, Fields,
+    address::{self, Entry, EntryKind, Source},
+    author::{self, AT_SIGNS},
+    decode_field_text,
+};
+use sealane_types::Mailbox;
 
 /// The fields that mail programs show as the author.
 pub(super) const FIELDS: [&str; 2] = ["From", "Sender"];
-/// `@`, and the characters that look like it.
-const AT_SIGNS: [char; 3] = ['@', '\u{ff20}', '\u{fe6b}'];
-/// Maximum number of characters of a display name that we write.
-const MAX_NAME_CHARS: usize = 200;
-/// The number of characters in an encoded-word. At four bytes each, they fit into 75 (RFC 2047 section 2).
-const WORD_CHARS: usize = 11;
+/// Maximum number of replaced authors that Reply-To names.
+const MAX_REPLY_ADDRESSES: usize = 10;
 
 /// The addresses that one account may use.
 pub(super) struct Authority<'a> {
@@ -43,11 +43,19 @@ impl<'a> Authority<'a> {
         Ok(Self { site, user, own, further })
     }
 
+    /// Whether an address is the account's own, with or without an extension.
+    fn is_own(&self, address: &Mailbox) -> bool {
+        let local = address.local_part();
+        let own = self.own.local_part();
+        let is_extended = local.split_once('+').is_some_and(|(base, _)| base.eq_ignore_ascii_case(own));
+        address.domain() == self.own.domain()
+            && (local.eq_ignore_ascii_case(own) || (is_extended && !is_disguised(address)))
+    }
+
     /// Returns the address that is used for one that the caller has written.
     fn permit(&self, written: &str) -> Result<Mailbox, Failure> {
         let address = self.site.qualify(written)?;
-        let is_own = address.as_given().eq_ignore_ascii_case(self.own.as_given());
-        if is_own || self.further.iter().any(|p| p.matches(&address)) {
+        if self.is_own(&address) || self.further.iter().any(|p| p.matches(&address)) {
             return Ok(address);
         }
         // cron writes `From: root` for the jobs of every account, and their output must not be lost.
@@ -55,61 +63,124 @@ impl<'a> Authority<'a> {
             return Ok(self.own.clone());
         }
         Err(Exit::NoPerm.because(format!(
-            "the account {} may not send as {}: see senders in sendmail.yaml",
+            "the account {} may not send as {}: see senders, rewriteSenders and forwarders in sendmail.yaml",
             self.user.name,
             address.as_given()
         )))
     }
 
-    /// Returns the envelope sender for the value of `-f`, or `None` for `<>`.
-    pub(super) fn reverse_path(&self, option: Option<&str>) -> Result<Option<Mailbox>, Failure> {
-        match option.map(address_list::addresses).as_deref() {
+    /// Returns the envelope sender that the call asks for, whoever that is, or `None` for `<>`.
+    pub(super) fn any_reverse_path(&self, call: &Call) -> Result<Option<Mailbox>, Failure> {
+        self.reverse_path(call, |written| self.site.qualify(written))
+    }
+
+    fn reverse_path(
+        &self,
+        call: &Call,
+        admit: impl Fn(&str) -> Result<Mailbox, Failure>,
+    ) -> Result<Option<Mailbox>, Failure> {
+        match call.sender.as_deref().map(|option| address::recipients(option, Source::Arguments)).as_deref() {
             None => Ok(Some(self.own.clone())),
             Some([]) => Ok(None),
-            Some([one]) => self.permit(one).map(Some),
+            Some([one]) if one.kind == EntryKind::Recipient => admit(one.text).map(Some),
+            Some([one]) => Err(invalid_address(one.text)),
             Some(_) => Err(Exit::Usage.because("-f takes one address")),
         }
     }
 
-    /// Returns the From field of the message, and its Sender field if it has one.
-    pub(super) fn fields(
-        &self,
-        fields: &[Field<'_>],
-        sender: Option<&Mailbox>,
-        full_name: Option<&str>,
-    ) -> Result<Vec<u8>, Failure> {
-        let default = sender.unwrap_or(&self.own);
-        let mut written = Vec::new();
-        for name in FIELDS {
-            let mut all = fields.iter().filter(|field| field.is(name));
-            written.extend(match (all.next(), all.next()) {
-                (None, _) if name == "From" => write(name, full_name, std::slice::from_ref(default)),
-                (None, _) => Vec::new(),
-                (Some(field), None) => self.checked(name, field, default)?,
-                (Some(_), Some(_)) => {
-                    return Err(Exit::DataErr.because(format!("the header has several {name} fields")));
+    /// Returns the envelope sender, or `None` for `<>`, and the fields that name the authors.
+    pub(super) fn decide(&self, call: &Call, fields: &[Field<'_>]) -> Result<(Option<Mailbox>, Vec<u8>), Failure> {
+        let rewrites = self.site.config.rewrite_senders;
+        let all = |name| Vec::from_iter(fields.iter().copied().filter(|field| field.is(name)));
+        let from = all("From");
+        let mut name = call.full_name.clone().unwrap_or_default();
+        let mut replaced = Vec::new();
+        let sender = match self.reverse_path(call, |written| self.permit(written)) {
+            Err(_) if rewrites => {
+                // Beside an author, the envelope sender is only an address for bounces.
+                if !from.iter().any(Field::has_usable_value) {
+                    replaced.extend(self.any_reverse_path(call).ok().flatten());
                 }
-            });
+                Some(self.own.clone())
+            }
+            permitted => permitted?,
+        };
+        let default = sender.as_ref().unwrap_or(&self.own);
+        let mut written = match self.only("From", &from, default) {
+            Ok(Some(field)) => field,
+            Ok(None) => write("From", &name, std::slice::from_ref(default)),
+            Err(_) if rewrites => {
+                name = from.first().map(|field| author::display_name(&field.text())).unwrap_or_default();
+                replaced = self.addresses_in(&from);
+                write("From", &name, std::slice::from_ref(&self.own))
+            }
+            Err(failure) => return Err(failure),
+        };
+        let agents = Vec::from_iter(all("Sender").into_iter().filter(Field::has_usable_value));
+        written.extend(match self.only("Sender", &agents, default) {
+            Err(_) if rewrites => Vec::new(),
+            checked => checked?.unwrap_or_default(),
+        });
+        if !replaced.is_empty() && !all("Reply-To").iter().any(Field::has_usable_value) {
+            written.extend(write("Reply-To", &name, &replaced));
         }
-        Ok(written)
+        Ok((sender, written))
+    }
+
+    /// Returns the first valid addresses in `fields`, each once.
+    fn addresses_in(&self, fields: &[Field<'_>]) -> Vec<Mailbox> {
+        let mut found = Vec::new();
+        for written in fields.iter().flat_map(|field| self.named(field).0) {
+            let is_new = |address: &Mailbox| found.len() < MAX_REPLY_ADDRESSES && !found.contains(address);
+            found.extend(self.site.qualify(&written).ok().filter(is_new));
+        }
+        found
+    }
+
+    /// Checks the sender and the authors of a message that was composed earlier.
+    pub(super) fn check_composed(&self, message: &Message) -> Result<(), Failure> {
+        let fields = Fields::new(&message.content).filter(|field| FIELDS.iter().any(|name| field.is(name)));
+        let sender = Some(message.envelope.sender.clone()).filter(|sender| !sender.is_empty());
+        let mut all = sender.into_iter().chain(fields.flat_map(|field| self.named(&field).0));
+        all.try_for_each(|address| self.permit(&address).map(drop))
+    }
+
+    /// Returns the one of `fields` that counts, as it is to be sent. Beside one with an address, the others are missing.
+    fn only(&self, name: &str, fields: &[Field<'_>], default: &Mailbox) -> Result<Option<Vec<u8>>, Failure> {
+        let mut usable = fields.iter().filter(|field| field.has_usable_value());
+        match (usable.next().or(fields.first()), usable.next()) {
+            (None, _) => Ok(None),
+            (Some(field), None) => self.checked(name, field, default).map(Some),
+            (Some(_), Some(_)) => Err(Exit::DataErr.because(format!("the header has several {name} fields"))),
+        }
+    }
+
+    /// Returns the addresses or the bare name in a field, and whether its syntax is plain.
+    fn named(&self, field: &Field<'_>) -> (Vec<String>, bool) {
+        let value = field.text();
+        let texts = |all: &[address::Mailbox]| all.iter().map(ToString::to_string).collect();
+        if value.contains('@') && field.has_usable_value() {
+            return match address::parse(&value) {
+                Ok(list) => (texts(&list.mailboxes), list.is_plain),
+                Err(_) => (texts(&address::recover(&value)), false),
+            };
+        }
+        // Several bare words are a display name, as in `From: Nightly backup`.
+        match address::recipients(&value, Source::Arguments)[..] {
+            [Entry { kind: EntryKind::Recipient, text, .. }]
+                if !value.contains('@') && text.is_ascii() && self.site.qualify(text).is_ok() =>
+            {
+                (vec![text.to_owned()], false)
+            }
+            _ => (Vec::new(), false),
+        }
     }
 
     /// Returns a field as it is, if every mail program will see just its permitted addresses. Any other field is
     /// written anew from those addresses, so it does not matter how else it could be read.
     fn checked(&self, name: &str, field: &Field<'_>, default: &Mailbox) -> Result<Vec<u8>, Failure> {
         let value = field.text();
-        let texts = |all: &[address::Mailbox]| all.iter().map(ToString::to_string).collect();
-        let (named, is_plain): (Vec<String>, _) = match address::parse(&value) {
-            Ok(list) => (texts(&list.mailboxes), list.is_plain),
-            Err(_) if value.contains('@') => (texts(&address::recover(&value)), false),
-            Err(_) => {
-                // Several bare words are a display name, as in `From: Nightly backup`.
-                let mut words = address_list::addresses(&value);
-                let is_address = matches!(&words[..], [one] if self.site.qualify(one).is_ok());
-                words.retain(|_| is_address);
-                (words, false)
-            }
-        };
+        let (named, is_plain) = self.named(field);
         let mut authors = named.iter().map(|address| self.permit(address)).collect::<Result<Vec<_>, _>>()?;
         let is_unchanged = authors.iter().map(Mailbox::as_given).eq(&named);
         let shows_no_other =
@@ -122,43 +193,11 @@ impl<'a> Authority<'a> {
         if authors.is_empty() {
             authors.push(default.clone());
         }
-        let display_name = match named.len() {
-            0 => Some(decoded),
-            1 => display_name(&value),
-            _ => None,
-        };
-        Ok(write(name, display_name.as_deref(), &authors))
+        let has_name = named.is_empty() || (named.len() == 1 && value.contains(['<', '(']));
+        Ok(write(name, &if has_name { author::display_name(&value) } else { String::new() }, &authors))
     }
 }
 
-/// Returns the text before the angle brackets or, without them, the comment.
-fn display_name(value: &str) -> Option<String> {
-    let name = match value.rsplit_once('<') {
-        Some((name, _)) => name,
-        None => value.split_once('(')?.1.rsplit_once(')')?.0,
-    };
-    let name = name.trim();
-    let unquoted = name.strip_prefix('"').and_then(|n| n.strip_suffix('"'));
-    Some(decode_field_text(unquoted.unwrap_or(name).replace("\\\"", "\"").as_bytes()))
-}
-
-/// Writes a field. A display name that could be shown as an address is left out.
-fn write(field: &str, display_name: Option<&str>, authors: &[Mailbox]) -> Vec<u8> {
-    let name = displayable(display_name.unwrap_or_default());
-    let characters: Vec<char> = name.trim().chars().take(MAX_NAME_CHARS).collect();
-    let name = String::from_iter(&characters);
-    let phrase = if name.is_empty() || name.contains(AT_SIGNS) || name.contains("=?") {
-        String::new()
-    } else if name.is_ascii() {
-        format!("\"{}\" ", name.replace('\\', "\\\\").replace('"', "\\\""))
-    } else {
-        let mut words = String::new();
-        for word in characters.chunks(WORD_CHARS) {
-            let encoded = BASE64.encode(String::from_iter(word).as_bytes());
-            words.extend(["=?UTF-8?B?", &encoded, "?=\r\n "]);
-        }
-        words
-    };
-    let addresses: Vec<&str> = authors.iter().map(Mailbox::as_given).collect();
-    format!("{field}: {phrase}<{}>\r\n", addresses.join(">,\r\n <")).into_bytes()
+fn write(field: &str, display_name: &str, authors: &[Mailbox]) -> Vec<u8> {
+    author::field(field, display_name, &Vec::from_iter(authors.iter().map(Mailbox::as_given))).into_bytes()
 }

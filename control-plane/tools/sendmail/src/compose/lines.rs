@@ -31,12 +31,19 @@ pub(super) struct Split<'a> {
     pub(super) broken: Option<BrokenLine<'a>>,
 }
 
-/// Divides a message, and drops its byte order mark or the `From ` line of an mbox file.
-pub(super) fn split(text: &[u8]) -> Result<Split<'_>, Failure> {
+/// Returns a message without the `From ` line of an mbox file.
+pub(super) fn without_separator(text: &[u8]) -> &[u8] {
     let first = text.split_inclusive(|b| *b == b'\n').next().unwrap_or_default();
     let is_separator =
         first.starts_with(b"From ") && first.contains(&b':') && Line::begins_field(first, "From") != Some(true);
-    let (_, text) = text.split_at(if is_separator { first.len() } else { byte_order_mark(text).unwrap_or(0) });
+    if is_separator { &text[first.len()..] } else { text }
+}
+
+/// Divides a message, and drops its byte order mark or the `From ` line of an mbox file.
+pub(super) fn split(whole: &[u8]) -> Result<Split<'_>, Failure> {
+    let text = without_separator(whole);
+    let is_separator = text.len() < whole.len();
+    let (_, text) = text.split_at(if is_separator { 0 } else { byte_order_mark(text).unwrap_or(0) });
     let header = Header::parse(text);
     let broken = header.broken_line();
     let (fields, body) = broken.map_or((header.as_bytes(), header.body()), |line| text.split_at(line.offset));

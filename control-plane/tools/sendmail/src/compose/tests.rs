@@ -1,7 +1,11 @@
 //! What becomes of the arguments and the input of a call.
+mod recipients;
+mod senders;
+
 use super::*;
 use crate::envelope::{Refusal, Uid};
 use sealane_message::Header;
+use sealane_types::MAX_RECIPIENTS;
 
 const CONFIG: &str = "relays: [mx.a.example]\ndomain: a.example\nlocalNames: [old.a.example]\n\
                       senders: { www-data: [shop@a.example, '@shop.example'] }";
@@ -18,12 +22,16 @@ fn to(recipients: &str) -> Call {
 }
 
 fn with_site<T>(files: &[(&str, &str)], work: impl FnOnce(&Site<'_>) -> T) -> T {
+    with_settings("", files, work)
+}
+
+fn with_settings<T>(settings: &str, files: &[(&str, &str)], work: impl FnOnce(&Site<'_>) -> T) -> T {
     let read = |path: &Path| {
         let found = files.iter().find(|(name, _)| Path::new(name) == path);
         Ok(found.ok_or(io::ErrorKind::NotFound)?.1.to_owned())
     };
     work(&Site {
-        config: &Config::parse(CONFIG.as_bytes()).unwrap(),
+        config: &Config::parse(format!("{CONFIG}\n{settings}").as_bytes()).unwrap(),
         names: &["web1".to_owned(), "localhost".to_owned()],
         read: &read,
     })
@@ -231,7 +239,16 @@ fn headers_and_recipients_have_limits() {
 #[test]
 fn aliases_apply_to_bare_names_and_to_the_names_of_this_machine() {
     let files = [("/etc/aliases", "postmaster: root\nroot: it@far.example,\n ann\nroot: late@far.example\n")];
-    for local in ["root", "ROOT@web1", "root@localhost", "postmaster@old.a.example", "root, postmaster"] {
+    for local in [
+        "root",
+        "ROOT@web1",
+        "root@localhost",
+        "postmaster@old.a.example",
+        "root, postmaster",
+        "root@localhost.a.example",
+        "root+cron",
+        "\"Root\"@[127.0.0.1]",
+    ] {
         assert_eq!(expanded(local, &files), ("it@far.example ann@a.example".into(), 0), "{local}");
     }
     assert_eq!(expanded("root@a.example", &files).0, "root@a.example");
@@ -250,6 +267,13 @@ fn commands_files_and_loops_in_aliases_lose_no_mail() {
         ("a0: :include:/list", "ann@far.example bob@a.example", 1),
         ("a0: :include:/missing", "a0@a.example", 1),
         ("a0: a@@b", "a0@a.example", 1),
+        ("a0: pat@far.example (ask lee first)", "pat@far.example", 0),
+        (
+            "a0: pat@far.example # until june\n ann,# (and\n Doe <kim@far.example>",
+            "pat@far.example ann@a.example kim@far.example",
+            0,
+        ),
+        ("a0: Lee (sales <pat@far.example>", "a0@a.example", 1),
         (&chain, "a20@a.example", 1),
     ] {
         let list = "# team\nann@far.example\nbob, :include:/list\n|/bin/post\n";
@@ -259,18 +283,28 @@ fn commands_files_and_loops_in_aliases_lose_no_mail() {
 }
 
 #[test]
-fn newaliases_names_the_members_that_get_no_mail() {
-    let files = [("/etc/aliases", "a: |/bin/post, b\nb: :include:/missing\nc: /dev/null")];
+fn newaliases_names_the_lines_and_the_members_that_get_no_mail() {
+    let aliases = "a: |/bin/post, b\nb: :include:/missing\nc: /dev/null\nd:\nc: b\ne@a.example: b\nf: :include:/list";
+    let files = [("/etc/aliases", aliases), ("/list", "ann, bob@, :include:/list")];
     let warnings = with_site(&files, |site| check_aliases(site.read, &site.config.aliases));
-    assert!(matches!(&warnings[..], [a, b] if a.contains("\"a\"") && b.contains("/missing")), "{warnings:?}");
+    let expected = ["/bin/post", "/missing", "line 4 ", "line 5 ", "line 6 ", "bob@"];
+    assert!(
+        warnings.len() == expected.len() && warnings.iter().zip(expected).all(|(w, e)| w.contains(e)),
+        "{warnings:?}"
+    );
 }
 
 #[test]
 fn a_notice_goes_to_the_alias_of_root_and_counts_for_the_owner() {
     let refusal = Refusal { recipient: "x@far.example".into(), reply: "550 5.7.1 No".into() };
     let files = [("/etc/aliases", "root: it@far.example")];
-    let message = with_site(&files, |site| notice(site, STAMP, SpoolId(7), &user("ann"), &[refusal])).unwrap();
+    let mut untold = Untold::new(user("ann"));
+    untold.add(Some(SpoolId(7)), &vec![refusal.clone(); 21]);
+    untold.add(None, &[refusal]);
+    let message = with_site(&files, |site| notice(site, STAMP, &untold)).unwrap();
     assert_eq!(message.envelope.pending, ["it@far.example"]);
     assert!(message.envelope.is_notice && message.envelope.owner == user("ann"));
-    assert!(text(&message).contains("x@far.example: 550 5.7.1 No\r\n"));
+    for line in ["0000000000000007  x@far.example: 550 5.7.1 No\r\n", "and 2 more\r\n", "had no room: 1\r\n"] {
+        assert!(text(&message).contains(line), "{line}");
+    }
 }

@@ -1,27 +1,28 @@
 //! Serves one connection to the socket.
-use super::Service;
+use super::{Service, admission};
 use crate::{
-    compose::Call,
-    envelope::Uid,
+    config::MAX_MESSAGE_BYTES,
+    envelope::{Refusal, Uid},
     failure::{Exit, Failure},
     machine,
-    protocol::{self, FrameLimits, ReadError, Reply, Request, Success},
+    protocol::{self, FrameLimits, MAX_HEAD_BYTES, ReadError, Reply, Request, Success},
     relay::within,
-    spool::blocking,
 };
 use std::{sync::Arc, time::Instant};
 use tokio::{net::UnixStream, sync::Semaphore};
 
-/// Maximum size of a request without its message, in bytes. It is mostly the recipients.
-const MAX_HEAD_BYTES: u64 = 1 << 20;
-
 pub(super) async fn serve(service: Arc<Service>, mut stream: UnixStream, uid: Uid, turn: Arc<Semaphore>) {
     let _permit = turn.acquire().await;
-    let timeout = service.config.limits.timeout.0;
-    let limits = FrameLimits { head: MAX_HEAD_BYTES, content: service.config.limits.message_size.0 };
-    let answer = match within(timeout, protocol::read(&mut stream, limits)).await {
+    let timeout = service.limits.timeout.0;
+    // A message that is too large to be sent is still read if it could be kept.
+    let content = service.limits.message_size.max(service.limits.refused_size_per_user).0.min(MAX_MESSAGE_BYTES);
+    let answer = match within(timeout, protocol::read(&mut stream, FrameLimits { head: MAX_HEAD_BYTES, content })).await
+    {
         Ok((request, content)) => answer(&service, uid, request, content).await,
-        Err(error @ ReadError::TooLarge(_)) => Err(Exit::DataErr.because(error.to_string())),
+        Err(error @ ReadError::TooLarge(_)) => {
+            service.report(&machine::user(uid).await, None, &[Refusal::of_text("", &error.to_string())]);
+            Err(Exit::DataErr.because(format!("{error}, and is not kept")))
+        }
         Err(error) => Err(Exit::TempFail.because(error.to_string())),
     };
     let (reply, content): (Reply, _) = match answer {
@@ -38,48 +39,31 @@ pub(super) async fn serve(service: Arc<Service>, mut stream: UnixStream, uid: Ui
 }
 
 async fn answer(
-    service: &Arc<Service>,
+    service: &Service,
     uid: Uid,
     request: Request,
     content: Vec<u8>,
 ) -> Result<(Success, Vec<u8>), Failure> {
     let spool = &service.spool;
-    let now = Instant::now();
+    if !matches!(request, Request::Send(_)) {
+        service.config.clone()?;
+    }
+    let mut success = Success::Done;
     match request {
         Request::List => {
-            let listing = spool.with(move |spool| spool.list(uid)).await;
-            return Ok((Success::Listing(listing), Vec::new()));
+            let (own, others) = spool.with(move |spool| (spool.list(uid), spool.others(uid))).await;
+            let listing =
+                if others.messages == 0 { Success::Listing(own) } else { Success::PartialListing(own, others) };
+            return Ok((listing, Vec::new()));
         }
-        Request::Show(id) => {
-            let content = spool.with(move |spool| spool.show(uid, id)).await?;
-            return Ok((Success::Done, content));
+        Request::Show(id) => return Ok((Success::Done, spool.with(move |spool| spool.show(uid, id)).await?)),
+        Request::Send(call) => {
+            success = Success::Sent(admission::send(service, machine::user(uid).await, call, content).await?)
         }
-        Request::Send(call) => send(service, uid, call, content).await?,
-        Request::Flush => spool.with(move |spool| spool.flush(uid, now)).await,
-        Request::Retry(which) => spool.with(move |spool| spool.retry(uid, which, now)).await?,
+        Request::Flush => spool.with(move |spool| spool.flush(uid, Instant::now())).await,
+        Request::Retry(which) => admission::retry(service, uid, which).await?,
         Request::Delete(which) => spool.with(move |spool| spool.delete(uid, which)).await?,
     }
     service.wake.notify_one();
-    Ok((Success::Done, Vec::new()))
-}
-
-async fn send(service: &Arc<Service>, uid: Uid, call: Call, input: Vec<u8>) -> Result<(), Failure> {
-    let user = machine::user(uid).await;
-    let shared = service.clone();
-    let composing = move || machine::compose(&shared.config, &user, &call, &input);
-    let (id, composed) = blocking(composing).await?;
-    for warning in &composed.warnings {
-        tracing::warn!(%id, warning, "the aliases need a correction");
-    }
-    let message = composed.message;
-    let sender = message.envelope.sender.clone();
-    let recipients = message.envelope.pending.len();
-    if recipients == 0 {
-        tracing::info!(%id, uid = uid.0, "message discarded, because its aliases lead to /dev/null");
-        return Ok(());
-    }
-    let adding = move |spool: &mut crate::spool::Spool| spool.add(id, &message, Instant::now());
-    service.spool.with(adding).await?;
-    tracing::info!(%id, uid = uid.0, sender, recipients, "message spooled");
-    Ok(())
+    Ok((success, Vec::new()))
 }

@@ -5,11 +5,14 @@
 //! <the envelope in JSON> LF
 //! <the content>
 //! ```
-use crate::envelope::Message;
+//!
+//! A forwarded or uncomposed message has version 2. An older release would send it as its account's own, so it must not
+//! be able to read it.
+use crate::envelope::{Message, Origin};
 use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256};
 
-const MAGIC: &[u8] = b"sealane-spool 1 ";
+const VERSIONS: [&[u8]; 2] = [b"sealane-spool 1 ", b"sealane-spool 2 "];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(super) enum DecodeError {
@@ -24,11 +27,12 @@ pub(super) fn encode(message: &Message) -> Vec<u8> {
     envelope.push(b'\n');
     let digest = Sha256::new_with_prefix(&envelope).chain_update(&message.content);
     let checksum = HEXLOWER.encode(&digest.finalize());
-    [MAGIC, checksum.as_bytes(), b"\n", &envelope, &message.content].concat()
+    let is_newer = message.envelope.origin == Origin::Forwarded || message.envelope.uncomposed.is_some();
+    [VERSIONS[usize::from(is_newer)], checksum.as_bytes(), b"\n", &envelope, &message.content].concat()
 }
 
 pub(super) fn decode(bytes: &[u8]) -> Result<Message, DecodeError> {
-    let rest = bytes.strip_prefix(MAGIC).ok_or(DecodeError::UnknownFormat)?;
+    let rest = VERSIONS.iter().find_map(|magic| bytes.strip_prefix(*magic)).ok_or(DecodeError::UnknownFormat)?;
     let (checksum, rest) = split_line(rest)?;
     if checksum != HEXLOWER.encode(&Sha256::digest(rest)).as_bytes() {
         return Err(DecodeError::Damaged);

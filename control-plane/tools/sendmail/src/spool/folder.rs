@@ -1,6 +1,7 @@
 //! The folder of the spool. Each change is atomic, and has been synced when it returns.
 use super::file;
 use crate::envelope::{Message, SpoolId};
+use sealane_mutants::mutant;
 use std::{
     fs::{self, DirBuilder, File, OpenOptions},
     io::{self, Write},
@@ -51,19 +52,23 @@ impl Folder {
         let mut options = OpenOptions::new();
         options.write(true).create(true).truncate(true).mode(0o600);
         let mut file = options.open(&unfinished)?;
-        if let Err(error) = file.write_all(bytes).and_then(|()| file.sync_all()) {
+        if let Err(error) = file.write_all(bytes).and_then(|()| sync(&file)) {
             // On a full disk, the part would take the room that a smaller message needs.
             let _ = fs::remove_file(&unfinished);
             return Err(error);
         }
         fs::rename(&unfinished, self.path.join(id.to_string()))?;
-        self.handle.sync_all()
+        sync(&self.handle)
     }
 
     pub(super) fn remove(&self, id: SpoolId) -> io::Result<()> {
         remove_if_present(&self.path.join(id.to_string()))?;
         self.handle.sync_all()
     }
+}
+
+fn sync(file: &File) -> io::Result<()> {
+    if mutant!(SpoolsWithoutSync) { Ok(()) } else { file.sync_all() }
 }
 
 fn remove_if_present(path: &Path) -> io::Result<()> {

@@ -1,6 +1,9 @@
 //! What the spool keeps, for whom, and for how long.
 use super::*;
-use crate::envelope::{Dsn, Refusal, User};
+use crate::{
+    compose::Call,
+    envelope::{Refusal, Uncomposed, User},
+};
 use sealane_smtp::client::{Failure as SmtpFailure, RecipientOutcome};
 use sealane_types::Reply;
 use sealane_yaml::ByteSize;
@@ -12,13 +15,9 @@ const BOB: Uid = Uid(1001);
 
 fn message(uid: Uid, recipients: &[&str]) -> Message {
     let envelope = Envelope {
-        owner: User { uid, name: "ann".into() },
-        arrived_s: 1,
         sender: "ann@a.example".into(),
         pending: recipients.iter().map(|r| (*r).to_owned()).collect(),
-        refused: Vec::new(),
-        dsn: Dsn::default(),
-        is_notice: false,
+        ..Envelope::new(User { uid, name: "ann".into() }, 1)
     };
     let content = b"\r\nHello\r\n".to_vec();
     Message { envelope, content }
@@ -69,8 +68,8 @@ fn each_recipient_keeps_its_outcome_across_a_restart() {
     let pending = |spool: &Spool| spool.read(id).unwrap().unwrap().envelope.pending;
     assert_eq!(pending(&spool), ["c@x"]);
     spool.change(id, |envelope| envelope.record(vec![accepted()]));
-    assert!(spool.due(now).is_empty() && spool.next_due().is_none());
-    spool.retry(ANN, Selection::Refused, now).unwrap();
+    assert!(spool.due(Origin::Written, now).is_empty() && spool.next_due().is_none());
+    assert!(!spool.retry(id, Origin::Written, now));
     assert_eq!(pending(&spool), ["b@x"]);
     spool.change(id, |envelope| envelope.record(vec![accepted()]));
     assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
@@ -81,13 +80,14 @@ fn an_account_sees_and_changes_only_its_own_messages() {
     let (_folder, mut spool, now) = filled(&[ANN, BOB]);
     let counts = [ANN, Uid(7), Uid::ROOT].map(|caller| spool.list(caller).len());
     assert_eq!(counts, [1, 0, 2]);
+    assert_eq!([ANN, Uid(7), Uid::ROOT].map(|caller| spool.others(caller).messages), [1, 2, 0]);
     let bobs = Selection::One(SpoolId(1));
     assert_eq!(spool.show(ANN, SpoolId(1)).unwrap_err().exit, Exit::NoInput);
-    assert!(spool.retry(ANN, bobs, now).is_err() && spool.delete(ANN, bobs).is_err());
+    assert!(spool.select(ANN, bobs).is_err() && spool.delete(ANN, bobs).is_err());
     assert_eq!(spool.show(BOB, SpoolId(1)).unwrap(), b"\r\nHello\r\n");
     spool.delete(Uid::ROOT, Selection::Refused).unwrap();
     spool.delete(Uid::ROOT, bobs).unwrap();
-    assert_eq!(spool.due(now), [SpoolId(0)]);
+    assert_eq!(spool.due(Origin::Written, now), [SpoolId(0)]);
 }
 
 #[test]
@@ -108,18 +108,57 @@ fn a_full_share_stops_only_its_owner() {
 }
 
 #[test]
+fn refused_mail_has_a_share_of_its_own_and_only_its_excess_stops_other_mail() {
+    let folder = tempfile::tempdir().unwrap();
+    let now = Instant::now();
+    let limits = Limits { messages_per_user: 2, refused_per_user: 1, ..Limits::default() };
+    let mut spool = Spool::open(folder.path(), limits, now).unwrap();
+    let waiting = message(ANN, &["a@x"]);
+    let call = Uncomposed { call: Call::default(), is_postponed: false };
+    let kept = Message::uncomposed(waiting.envelope.owner.clone(), 1, call, b"raw\n".to_vec(), "no");
+    let added =
+        (0..).zip([&kept, &kept, &waiting, &waiting, &waiting]).map(|(id, m)| spool.add(SpoolId(id), m, now).is_ok());
+    assert_eq!(Vec::from_iter(added), [true, false, true, true, false]);
+    // An older release would not know that nothing in this message has been checked.
+    assert!(file::encode(&kept).starts_with(b"sealane-spool 2 "));
+    assert_eq!(spool.read(SpoolId(0)).unwrap(), Some(kept));
+
+    let refused = RecipientOutcome::Failed(SmtpFailure::permanent((5, 7, 1), "no"));
+    spool.change(SpoolId(2), |envelope| envelope.record(vec![refused]));
+    assert!(spool.add(SpoolId(5), &waiting, now).is_err() && spool.add(SpoolId(6), &waiting, now).is_err());
+    assert!(spool.add(SpoolId(0), &waiting, now).is_ok() && !spool.is_uncomposed(SpoolId(0)));
+}
+
+#[test]
+fn a_message_whose_sync_fails_is_not_acknowledged() {
+    let (folder, mut spool, now) = filled(&[]);
+    // This device takes every write, and refuses fsync(2).
+    std::os::unix::fs::symlink("/dev/null", folder.path().join("unfinished")).unwrap();
+    assert_eq!(spool.add(SpoolId(0), &message(ANN, &["a@x"]), now).unwrap_err().exit, Exit::TempFail);
+    assert!(spool.list(ANN).is_empty());
+}
+
+#[test]
+fn a_retry_never_sends_to_an_entry_that_is_no_address() {
+    let (_folder, mut spool, now) = filled(&[ANN]);
+    spool.change(SpoolId(0), |envelope| envelope.refused.push(Refusal::of_text("a@x>\r\nRCPT TO:<b@x", "no")));
+    assert!(spool.retry(SpoolId(0), Origin::Written, now));
+    assert_eq!(spool.read(SpoolId(0)).unwrap().unwrap().envelope.pending.len(), 3);
+}
+
+#[test]
 fn accounts_take_turns_and_a_deferred_message_waits_longer_each_time() {
     let (_folder, mut spool, now) = filled(&[ANN, ANN, ANN, BOB]);
-    assert_eq!(spool.due(now), [0, 3, 1, 2].map(SpoolId));
+    assert_eq!(spool.due(Origin::Written, now), [0, 3, 1, 2].map(SpoolId));
     let waits = [(); 8].map(|()| {
         spool.defer(SpoolId(0), "later", now);
         (spool.entries[&SpoolId(0)].due - now).as_secs()
     });
     assert_eq!(waits, [1, 2, 4, 8, 16, 32, 60, 60]);
     spool.flush(BOB, now);
-    assert_eq!(spool.due(now), [1, 3, 2].map(SpoolId));
+    assert_eq!(spool.due(Origin::Written, now), [1, 3, 2].map(SpoolId));
     spool.flush(ANN, now);
-    assert_eq!(spool.due(now).len(), 4);
+    assert_eq!(spool.due(Origin::Written, now).len(), 4);
 }
 
 #[test]
@@ -131,7 +170,7 @@ fn a_damaged_file_is_kept_for_root_and_blocks_no_other() {
     fs::write(folder.path().join("unfinished"), "half").unwrap();
 
     let mut spool = open(&folder, now);
-    assert_eq!(spool.due(now), [SpoolId(1)]);
+    assert_eq!(spool.due(Origin::Written, now), [SpoolId(1)]);
     assert_eq!(spool.list(Uid::ROOT)[0].reason.as_deref(), Some("the file is damaged"));
     spool.delete(Uid::ROOT, Selection::One(SpoolId(0))).unwrap();
     assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);

@@ -120,6 +120,10 @@ pub(crate) struct SetupArgs {
     /// mail through the package sealane-sendmail.
     #[arg(long)]
     sendmail: bool,
+    /// With --sendmail: let this account pass on other people's mail, as Dovecot's must for Sieve. Its
+    /// mail is not signed, except for automatic replies. May be given several times.
+    #[arg(long, value_name = "ACCOUNT", requires = "sendmail")]
+    forwarder: Vec<String>,
     /// Also write /etc/msmtprc, so that cron and PHP can send mail through msmtp's sendmail. Every
     /// account on this machine can then send from your domains.
     #[arg(long)]
@@ -272,6 +276,7 @@ fn bootstrap_files(
     site: &InstallTarget,
     machine: &Machine,
     policy: &FirstPolicy,
+    own_policy: Option<&PolicyFile>,
 ) -> anyhow::Result<Vec<FileSet>> {
     let issued = |stem: String, owner, subject: Subject| plan::issued(&site.root, &stem, owner, subject);
     let control = machine.control_name();
@@ -300,7 +305,8 @@ fn bootstrap_files(
     parts.push(plan::context(machine));
     parts.extend(site.system_parts(machine, args.programs.as_deref())?);
     if args.sendmail {
-        parts.extend(sendmail::files(machine, &policy.domains));
+        let documents = own_policy.map_or(&[][..], |file| &file.documents);
+        parts.extend(sendmail::files(&site.root, machine, &policy.domains, documents));
     }
     if args.msmtp {
         parts.extend(msmtp::files(&machine.hostname, &policy.domains));
@@ -316,6 +322,7 @@ fn bootstrap_files(
         parts.extend(automation::files(site, args.programs.as_deref())?);
     }
     parts.extend(args.backup.files(site, args.programs.as_deref())?);
+    parts.extend(sendmail::forwarder_file(&site.root, &args.forwarder)?);
     Ok(parts)
 }
 
@@ -386,7 +393,7 @@ pub(crate) async fn run(args: SetupArgs, connection: &Connection, output: Output
         sealane_config::parse::<RelayNodeConfig>(&machine.relay_node(), &name, |_| Ok(()), |_| Ok(()))?;
     }
     let first = first_policy(&args, &machine, domains, tenant);
-    let parts = bootstrap_files(&args, connection.key.as_deref(), &site, &machine, &first)?;
+    let parts = bootstrap_files(&args, connection.key.as_deref(), &site, &machine, &first, own_policy.as_ref())?;
     if args.restore.is_given() {
         files.adopt(if saved.is_some() { saved_machine::FOLDER } else { PKI }, &parts);
     }
@@ -395,6 +402,9 @@ pub(crate) async fn run(args: SetupArgs, connection: &Connection, output: Output
     let mut outcomes = files.write(parts, site.dry_run)?;
     outcomes.retain(|(path, _)| unpacked.iter().all(|(other, _)| other != path));
     outcomes.extend(unpacked);
+    if !site.dry_run {
+        sendmail::add_forwarders(&files, &args.forwarder)?;
+    }
     let stage = start(&site, &outcomes).await?;
     // Its configuration may also be a copy from a lost machine.
     let has_sendmail = files.exists(sealane_sendmail::CONFIG_PATH);
@@ -423,6 +433,9 @@ pub(crate) async fn run(args: SetupArgs, connection: &Connection, output: Output
         }
         if args.sendmail {
             own_cluster::apply_file(sendmail::POLICY)?;
+        }
+        if !args.forwarder.is_empty() {
+            own_cluster::apply_file(sendmail::FORWARDER_POLICY)?;
         }
         if has_sendmail {
             sendmail::restart()?;

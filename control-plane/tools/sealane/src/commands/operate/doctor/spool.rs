@@ -2,8 +2,9 @@
 use super::{Finding, warn};
 use crate::output::{date, now_ms};
 use sealane_doctor::messages_are;
-use sealane_sendmail::{SpoolState, Spooled};
+use sealane_sendmail::{Others, SpoolState, Spooled};
 use sealane_types::sanitize;
+use std::path::PathBuf;
 
 const SUBJECT: &str = "spool";
 /// Maximum length of a relay's reply in a finding, in bytes.
@@ -11,13 +12,35 @@ const MAX_REASON_BYTES: usize = 400;
 
 /// A message may wait for `grace_ms`, which covers the restart of a relay node.
 pub(super) async fn check(grace_ms: u64) -> Vec<Finding> {
-    match sealane_sendmail::spooled().await {
-        Ok(messages) => evaluate(&messages, grace_ms, now_ms()),
+    match sealane_sendmail::backlog().await {
+        Ok(backlog) => {
+            let mut findings = evaluate(&backlog.messages, grace_ms, now_ms());
+            findings.extend(of_others(backlog.others, grace_ms, now_ms()));
+            findings.extend(of_forward_files(&backlog.forward_files));
+            findings
+        }
         Err(cause) => {
             let help = "cron and other programs cannot send mail. Read: journalctl -u sealane-sendmail -n 50";
             vec![warn(SUBJECT, cause, help)]
         }
     }
+}
+
+fn of_others(others: Others, grace_ms: u64, now_ms: u64) -> Option<Finding> {
+    let is_late = |arrived_s: i64| arrived_s.unsigned_abs().saturating_mul(1000) + grace_ms <= now_ms;
+    (others.refused > 0 || others.oldest_s.is_some_and(is_late)).then(|| {
+        let text =
+            format!("{} in the spool for other accounts, and not all can leave", messages_are(others.messages as u64));
+        warn(SUBJECT, text, "run mailq as root").about("others")
+    })
+}
+
+fn of_forward_files(paths: &[PathBuf]) -> Option<Finding> {
+    let names =
+        Vec::from_iter(paths.iter().map(|path| sanitize(path.as_os_str().as_encoded_bytes(), MAX_REASON_BYTES)));
+    let text = format!("sendmail does not follow these .forward files: {}", names.join(", "));
+    let help = "give each of these accounts an alias in /etc/aliases, and remove its file";
+    (!paths.is_empty()).then(|| warn(SUBJECT, text, help).about("forward"))
 }
 
 /// Returns one finding for each state in which mail is stuck. `messages` are the oldest first.
