@@ -1,5 +1,6 @@
 //! The syntax of aliases(5), which the import shares with `sealane sendmail`. Time is linear in the input.
-use crate::config::{logical_lines, words};
+use crate::config::alias_lines;
+use sealane_message::address::{Entry, EntryKind, Source, recipients};
 
 /// A destination of an alias.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -10,15 +11,29 @@ pub enum Member {
     Include(String),
     /// A command with its `|`, or a file.
     Delivery(String),
+    /// Text that is none of these.
+    Unreadable(String),
 }
 
-/// Returns the name of each alias in lower case, and its value. Lines that lack either are skipped.
-pub fn entries(text: &str) -> Vec<(String, String)> {
-    let entry = |(_, line): (usize, String)| {
-        let (name, value) = split_entry(&line, &[':', ' ', '\t'])?;
+/// The number of a line, with the name of its alias in lower case and its value, unless it lacks either.
+pub type Line = (usize, Option<(String, String)>);
+
+/// Returns the lines of an aliases file that are no comments.
+pub fn entries(text: &str) -> Vec<Line> {
+    let entry = |line: &str| {
+        let (name, value) = split_entry(line, &[':', ' ', '\t'])?;
         Some((name.trim_matches('"').to_lowercase(), value.to_owned()))
     };
-    logical_lines(text).into_iter().filter_map(entry).collect()
+    let lines = alias_lines(text.trim_start_matches('\u{feff}'));
+    lines.into_iter().map(|(number, line)| (number, entry(&line))).collect()
+}
+
+/// Returns the name and the home directory of each account in passwd(5).
+pub fn accounts(passwd: &str) -> impl Iterator<Item = (&str, &str)> {
+    passwd.lines().filter_map(|line| {
+        let mut fields = line.split(':');
+        Some((fields.next()?, fields.nth(4)?))
+    })
 }
 
 /// Splits a line of a table into its key, which ends at one of `separators`, and its value.
@@ -36,48 +51,21 @@ pub(crate) fn split_entry<'a>(line: &'a str, separators: &[char]) -> Option<(&'a
 
 /// Returns the members in the value of an alias.
 pub fn members(value: &str) -> Vec<Member> {
-    let mut is_quoted = false;
-    let items = value.split(|c: char| {
-        is_quoted ^= c == '"';
-        c == ',' && !is_quoted
-    });
-    let mut members = Vec::new();
-    for item in items.map(str::trim_ascii) {
-        let mut rest = item;
-        match (special(item), item.split_once('<')) {
-            // The rest of the item is the command's arguments, or the rest of the path.
-            (Some(member), _) => {
-                members.push(member);
-                continue;
-            }
-            (None, Some((name, address))) if !name.contains('@') => rest = address,
-            (None, _) => {}
-        }
-        for word in words(rest) {
-            let address = || Member::Address(word.trim_matches(['<', '>']).to_owned());
-            let member = special(word).unwrap_or_else(address);
-            let is_command = matches!(member, Member::Delivery(_));
-            members.push(member);
-            if is_command {
-                break;
-            }
-        }
-    }
-    members
+    let member = |Entry { kind, text, .. }| match kind {
+        EntryKind::Recipient => Member::Address(text.to_owned()),
+        EntryKind::Target => match text.trim_matches('"').strip_prefix(":include:") {
+            Some(path) => Member::Include(path.trim_ascii().to_owned()),
+            None => Member::Delivery(text.trim_matches('"').to_owned()),
+        },
+        EntryKind::PartOfName | EntryKind::Unreadable => Member::Unreadable(text.to_owned()),
+    };
+    recipients(value, Source::Alias).into_iter().map(member).collect()
 }
 
 /// Returns the members in a file that an alias includes.
 pub fn included_members(text: &str) -> Vec<Member> {
-    let lines = logical_lines(text);
+    let lines = alias_lines(text.trim_start_matches('\u{feff}'));
     lines.iter().flat_map(|(_, line)| members(line)).collect()
-}
-
-fn special(text: &str) -> Option<Member> {
-    let text = text.trim_matches('"');
-    match text.strip_prefix(":include:") {
-        Some(path) => Some(Member::Include(path.trim_ascii().to_owned())),
-        None => text.starts_with(['|', '/', ':']).then(|| Member::Delivery(text.to_owned())),
-    }
 }
 
 #[cfg(test)]
@@ -100,7 +88,9 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_continues_on_indented_lines() {
-        assert_eq!(entries("# comment\nRoot : ann,\n  bob\nbroken\n"), [("root".to_owned(), "ann,  bob".to_owned())]);
+    fn an_entry_continues_on_indented_lines_and_a_comment_does_not() {
+        let all = entries("\u{feff}# comment\nRoot : ann, # until june\n  bob (ask lee first)\nbroken\n");
+        let [(2, Some((name, value))), (4, None)] = &all[..] else { panic!("{all:?}") };
+        assert_eq!((name.as_str(), members(value)), ("root", vec![Address("ann".into()), Address("bob".into())]));
     }
 }

@@ -13,7 +13,7 @@ pub(crate) use master::Service;
 pub(crate) use match_list::elements;
 pub(crate) use pattern::Test;
 pub(crate) use scope::{Parameter, Scope};
-pub(crate) use syntax::{assignment, endpoint, logical_lines, unbraced, words};
+pub(crate) use syntax::{alias_lines, assignment, endpoint, logical_lines, unbraced, words};
 pub(crate) use table::{Entry, Key, Tables, display_name, without_type};
 
 use crate::{

@@ -30,7 +30,10 @@ pub struct MailLog {
     /// The number of recipients that were delivered to each `host[address]:port`.
     deliveries: BTreeMap<String, u64>,
     hops_with_tls: BTreeSet<String>,
+    /// Whether the present file has a line of interest.
     has_lines: bool,
+    /// The files that add nothing, each with the cause.
+    unused_files: Vec<(String, String)>,
     is_cut: bool,
 }
 
@@ -71,6 +74,16 @@ impl MailLog {
         }
     }
 
+    /// Ends the file `name`, which may have been read only up to a `fault`.
+    pub fn end_file(&mut self, name: &str, fault: Option<String>) {
+        let nothing = || {
+            "It has no line of Postfix's smtpd or smtp. Give the log of a few weeks with traffic, uncompressed."
+                .to_owned()
+        };
+        let has_lines = std::mem::take(&mut self.has_lines);
+        self.unused_files.extend(fault.or_else(|| (!has_lines).then(nothing)).map(|cause| (name.to_owned(), cause)));
+    }
+
     fn add_server_line(&mut self, process: &str, is_implicit_tls: bool, text: &str) {
         self.has_lines = true;
         if text.starts_with("connect from ") {
@@ -105,12 +118,8 @@ impl MailLog {
             let note = printable(note);
             all.push(Finding { file, line: 0, item, outcome, note, features: Vec::new() });
         };
-        if !self.has_lines {
-            add(
-                Outcome::NotPossible,
-                "content",
-                "It has no line of Postfix's smtpd or smtp. Give the log of a few weeks with traffic.",
-            );
+        for (name, cause) in &self.unused_files {
+            add(Outcome::NotPossible, "content", &format!("{name}: {cause}"));
         }
         if self.is_cut {
             add(

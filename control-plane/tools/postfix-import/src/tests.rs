@@ -42,6 +42,7 @@ fn import_files(files: &[(&str, &[u8])], passwords: Passwords) -> Result<Import,
     let log = read("log").ok().map(|bytes| {
         let mut log = crate::MailLog::default();
         String::from_utf8_lossy(&bytes).lines().for_each(|line| log.add_line(line));
+        log.end_file("log", None);
         log
     });
     import("/etc/postfix", &read, passwords, log.as_ref())

@@ -3,6 +3,15 @@
 /// Returns the logical lines of a file, each with the number of its first line. A line that begins
 /// with white space continues the one before it, even across comments and empty lines.
 pub(crate) fn logical_lines(text: &str) -> Vec<(usize, String)> {
+    joined_lines(text, "")
+}
+
+/// Like [`logical_lines`], but keeps the line ends inside a line of aliases, because a comment ends there.
+pub(crate) fn alias_lines(text: &str) -> Vec<(usize, String)> {
+    joined_lines(text, " \n")
+}
+
+fn joined_lines(text: &str, joint: &str) -> Vec<(usize, String)> {
     let mut lines: Vec<(usize, String)> = Vec::new();
     for (number, line) in (1..).zip(text.lines()) {
         let content = line.trim_ascii();
@@ -11,7 +20,7 @@ pub(crate) fn logical_lines(text: &str) -> Vec<(usize, String)> {
             continue;
         }
         match lines.last_mut() {
-            Some((_, previous)) if line.starts_with([' ', '\t']) => previous.push_str(line),
+            Some((_, previous)) if line.starts_with([' ', '\t']) => previous.extend([joint, line]),
             _ => lines.push((number, line.to_owned())),
         }
     }

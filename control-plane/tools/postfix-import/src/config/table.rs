@@ -1,6 +1,6 @@
 //! Lookup tables. An indexed table such as `hash:` is read from the source file that `postmap` is
 //! run on.
-use super::{Postfix, Test, logical_lines, pattern::Dialect, table_formats, unbraced, words};
+use super::{Postfix, Test, alias_lines, logical_lines, pattern::Dialect, table_formats, unbraced, words};
 use crate::{networks, report::Origin};
 use sealane_types::Network;
 use std::{
@@ -80,6 +80,16 @@ impl Tables {
         Self(names.iter().map(open).collect())
     }
 
+    /// Returns all tables that have been opened so far.
+    pub(crate) fn opened(postfix: &Postfix<'_>) -> Self {
+        Self(postfix.tables.borrow().values().cloned().collect())
+    }
+
+    /// Whether a result has `text`, which is in lower case, or a table could not be read whole.
+    pub(crate) fn may_contain(&self, text: &str) -> bool {
+        !self.is_complete() || self.entries().any(|entry| entry.value.to_ascii_lowercase().contains(text))
+    }
+
     pub(crate) fn is_complete(&self) -> bool {
         self.0.iter().all(|table| !table.has_gaps)
     }
@@ -144,7 +154,9 @@ fn read(postfix: &Postfix<'_>, origin: &Origin, name: &str) -> Result<Table, Str
             return Ok(rules.map(|r| (origin.line, unbraced(r).to_owned())).collect());
         }
         let unreadable = |why| format!("{why}. Provide the source of this table, and import again.");
-        Ok(logical_lines(&postfix.text(argument).map_err(unreadable)?))
+        let text = postfix.text(argument).map_err(unreadable)?;
+        let has_aliases = origin.item.ends_with("alias_maps") && INDEXED_TYPES.contains(&kind);
+        Ok(if has_aliases { alias_lines(&text) } else { logical_lines(&text) })
     };
     let place = |line: usize, key: &str| {
         let place = if is_inline { origin.part(key) } else { Origin::new(argument, line, key) };

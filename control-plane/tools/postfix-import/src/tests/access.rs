@@ -36,7 +36,7 @@ fn mynetworks_relays_only_where_postfix_certainly_lets_it() {
         "smtpd_sasl_auth_enable = yes\nsmtpd_sender_restrictions = reject_sender_login_mismatch\n\
          smtpd_sender_login_maps = static:x",
         "smtpd_data_restrictions = a_restriction_of_the_future",
-        "smtpd_tls_req_ccert = yes",
+        "smtpd_tls_req_ccert = yes\nsmtpd_tls_security_level = encrypt",
         "default_transport = error:local only",
         "default_transport = uucp",
         "inet_interfaces = loopback-only",

@@ -34,6 +34,41 @@ fn a_satellite_is_told_what_sendmail_needs() {
 }
 
 #[test]
+fn a_site_with_dovecot_is_told_of_sieve_and_of_each_forward_file() {
+    let files = [
+        ("/etc/dovecot/conf.d/10-mail.conf", "#mail_uid =\nmail_uid = post\n"),
+        ("/etc/passwd", "ann:x:1000:1000::/home/ann:/bin/sh\nbob:x:1001:1001::/home/bob:/bin/sh\n"),
+        ("/home/ann/.forward", "ann@far.example\n"),
+    ];
+    let steps = imported("virtual_transport = lmtp:unix:private/dovecot-lmtp\n", &files).result.steps.concat();
+    assert!(
+        steps.contains("--forwarder post,") && steps.contains("/home/ann/.forward") && !steps.contains("bob"),
+        "{steps}"
+    );
+    assert!(!imported("", &[]).result.steps.concat().contains("--forwarder"));
+}
+
+#[test]
+fn a_setting_that_nothing_uses_is_no_obstacle() {
+    let master = format!("{MASTER}policyd-spf unix - n n - 0 spawn user=spf argv=/usr/bin/policyd-spf\n");
+    let files = [("master.cf", master.as_str()), ("empty", "# none\n"), ("checks", "/a/ REJECT\n")];
+    for (setting, reader) in [
+        ("smtpd_tls_ask_ccert = yes", "smtpd_client_restrictions = permit_tls_all_clientcerts"),
+        ("smtpd_tls_req_ccert = yes\nsmtpd_tls_security_level = may", "smtpd_tls_security_level = encrypt"),
+        ("smtpd_sasl_exceptions_networks = 10.0.0.0/8", "smtpd_sasl_auth_enable = yes"),
+        ("default_rbl_reply = 554 No", "smtpd_client_restrictions = reject_rbl_client a.example"),
+        ("lmtp_tls_security_level = may", "relayhost =\nvirtual_transport = lmtp:inet:store.example"),
+        ("mailbox_command = procmail\nmailbox_transport = smtp:[store.example]", "mailbox_transport ="),
+        ("mime_header_checks = regexp:/etc/postfix/empty", "mime_header_checks = regexp:/etc/postfix/checks"),
+    ] {
+        let name = setting.split(' ').next().unwrap();
+        let is_obstacle = |main: String| obstacles(&imported(&main, &files)).iter().any(|item| item.contains(name));
+        assert!(!is_obstacle(format!("{setting}\n")) && is_obstacle(format!("{setting}\n{reader}\n")), "{setting}");
+    }
+    assert!(obstacles(&imported("", &files)).iter().all(|item| !item.contains("policyd-spf")));
+}
+
+#[test]
 fn old_defaults_and_spare_passwords_stop_a_switch_only_if_mail_may_depend_on_them() {
     let old = "compatibility_level = 0\nlocal_transport = smtp:[store.example]\nlocal_recipient_maps =\n";
     let login = "smtp_sasl_auth_enable = yes\nsmtp_sasl_password_maps = hash:/etc/postfix/p\n";

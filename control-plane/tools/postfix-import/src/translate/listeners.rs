@@ -24,6 +24,14 @@ impl<'a> Listener<'a> {
         self.scope.of(self.scope.postfix.service(&name.value))
     }
 
+    /// Whether it refuses clients without TLS.
+    pub(super) fn requires_tls(&self) -> bool {
+        let level = self.scope.get("smtpd_tls_security_level").value;
+        level.eq_ignore_ascii_case("encrypt")
+            || self.scope.get("smtpd_tls_wrappermode").is_yes()
+            || (level.is_empty() && self.scope.get("smtpd_enforce_tls").is_yes())
+    }
+
     /// Whether `receive_override_options` has an option, such as `no_milters`.
     pub(super) fn has_option(&self, option: &str) -> bool {
         let options = self.scope.take("receive_override_options", "via of Flow rules and hooks.");

@@ -1,6 +1,7 @@
 //! Gives an outcome to the settings and services that no translation has used.
 mod advice;
 mod built_in;
+mod unused;
 
 use super::{listeners::Listeners, routing::Router};
 use crate::{
@@ -17,6 +18,11 @@ pub(super) fn report(main: Scope<'_>, listeners: &Listeners<'_>, router: &Router
         let is_idle = TRANSPORTS.contains(&service.command.as_str()) && !main.report.has_outcome(&service.origin);
         let (outcome, note) = if is_idle && !service.overrides.is_empty() && !router.transports.is_complete() {
             (Outcome::Differs, "It is not imported, but a table that cannot be read may select it.")
+        } else if service.command == "spawn"
+            && service.kind != "inet"
+            && !unused::is_mentioned(main, &service.name.to_ascii_lowercase())
+        {
+            (Outcome::NotNeeded, "Nothing uses this service.")
         } else {
             service_outcome(service)
         };
@@ -84,13 +90,6 @@ fn report_setting(scope: Scope<'_>, name: &str, setting: &Setting) {
         report.not_needed(origin, "No service runs postscreen.");
         return;
     }
-    if name == "body_checks" {
-        let tables = Tables::open_quietly(scope.postfix, origin, &words(&value));
-        if tables.is_complete() && tables.entries().next().is_none() {
-            report.not_needed(origin, "It has no checks.");
-            return;
-        }
-    }
     let of_override =
         advice::of_override(name).filter(|_| origin.file == "master.cf" && value != scope.of(None).get(name).value);
     let Some((outcome, note)) = of_override.or_else(|| advice::find(name, value.trim())) else {
@@ -98,6 +97,13 @@ fn report_setting(scope: Scope<'_>, name: &str, setting: &Setting) {
     };
     if name == "mydomain" && scope.postfix.is_variable(origin) {
         report.translated(origin, "It is expanded where other settings refer to it.");
+        return;
+    }
+    if outcome == Outcome::NotPossible
+        && of_override.is_none()
+        && let Some(reason) = unused::reason(scope, name, &value)
+    {
+        report.not_needed(origin, &reason);
         return;
     }
     report.record(origin, outcome, note);

@@ -138,7 +138,7 @@ impl<'a> Evaluator<'a> {
         let scope = listener.scope;
         let mut lists = Vec::new();
         let certificates = scope.get("smtpd_tls_req_ccert");
-        if certificates.is_yes() {
+        if certificates.is_yes() && listener.requires_tls() {
             result.doubt(scope, &certificates.origin, "Give each Submitter its certificates.");
         }
         for (number, (name, implied)) in LISTS.into_iter().enumerate() {

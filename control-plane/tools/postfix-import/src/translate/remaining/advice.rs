@@ -221,7 +221,7 @@ pub(super) fn of_override(name: &str) -> Option<(Outcome, &'static str)> {
     has_name(names, name).then_some((Outcome::NotPossible, note))
 }
 
-fn has_name(patterns: &str, name: &str) -> bool {
+pub(super) fn has_name(patterns: &str, name: &str) -> bool {
     patterns.split_whitespace().any(|pattern| matches(pattern, name))
 }
 

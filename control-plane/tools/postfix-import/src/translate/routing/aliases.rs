@@ -165,10 +165,14 @@ fn members(site: &Site<'_>, user: &str, value: &str) -> Result<Vec<String>, Stri
         }
     }
     let member = |member: &Member| {
-        let Member::Address(word) = member else {
-            return Err("Sealane delivers to no commands or files. Make this an alias on the \
-                        mailbox server, or give it a Flow route to a machine that does."
-                .to_owned());
+        let word = match member {
+            Member::Address(word) => word,
+            Member::Unreadable(text) => return Err(format!("{text:?} is not a full address. Write user@domain.")),
+            Member::Include(_) | Member::Delivery(_) => {
+                return Err("Sealane delivers to no commands or files. Make this an alias on the \
+                            mailbox server, or give it a Flow route to a machine that does."
+                    .to_owned());
+            }
         };
         let address = if word.starts_with('@') {
             site.qualify(&format!("{user}{word}"))

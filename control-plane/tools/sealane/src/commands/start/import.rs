@@ -56,17 +56,22 @@ pub(crate) fn run(command: ImportCommand, requested_output: Option<Output>) -> a
     let passwords = if args.with_passwords { Passwords::Include } else { Passwords::Omit };
     let read = |path: &str| files.read(path);
     let mut log = None;
+    let mut logs_read = Vec::new();
     for path in &args.log {
-        read_log(path, log.get_or_insert_default()).with_context(|| format!("--log {}", path.display()))?;
+        let log: &mut MailLog = log.get_or_insert_default();
+        let read = read_log(path, log);
+        log.end_file(&path.display().to_string(), read.as_ref().err().map(ToString::to_string));
+        logs_read.push(read.with_context(|| format!("--log {}", path.display())));
     }
     let mut import = sealane_postfix_import::import(&files.directory(), &read, passwords, log.as_ref())?;
     import.findings.extend(lint(&import.policy)?);
     if requested_output == Some(Output::Json) {
         say!("{}", report::json(&import));
-        return Ok(());
+    } else {
+        say!("{}", import.policy.trim_end());
+        std::io::stderr().write_all(report::text(&import).as_bytes())?;
     }
-    say!("{}", import.policy.trim_end());
-    Ok(std::io::stderr().write_all(report::text(&import).as_bytes())?)
+    crate::input::all(logs_read).map(drop)
 }
 
 fn read_log(path: &Path, log: &mut MailLog) -> anyhow::Result<()> {
