@@ -97,6 +97,8 @@ QUICK_PACKAGES += chromium chromium-driver python3-selenium python3-pytest pytho
 TEST_PACKAGES := $(QUICK_PACKAGES) postfix libsasl2-modules strace tcpdump iproute2 iptables sslscan s-nail nodejs \
   node-nodemailer libidn12 rspamd postfix-pcre dovecot-lmtpd clamav-daemon clamav-milter opendkim postgrey spamass-milter \
   opendkim-tools $(if $(shell command -v go),,golang-go)
+# Programs that call sendmail or mailq, and a policy service.
+TEST_PACKAGES += dovecot-sieve php-cli php-symfony-mailer monitoring-plugins-standard postfix-policyd-spf-python
 # The other browser tests. Other builds of Node.js include npm, and conflict with Debian's package of it.
 TEST_PACKAGES += python3-grpcio libnss3-tools $(if $(shell command -v npm),,npm)
 # Their checks of the layout depend on the widths of these fonts.

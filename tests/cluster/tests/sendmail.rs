@@ -1,5 +1,7 @@
 //! `sealane sendmail` with the files of `sealane setup --sendmail`: through its spool, and without one.
 
+mod programs;
+
 use std::fs::{self, File};
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixListener;
@@ -26,13 +28,22 @@ struct Machine {
 }
 
 impl Machine {
+    /// Starts a machine that refuses other senders, as one from before `rewriteSenders` does.
     async fn start() -> Result<Self> {
+        let machine = Self::set_up(&[]).await?;
+        machine.configure("rewriteSenders: true", "rewriteSenders: false")?;
+        Ok(machine)
+    }
+
+    async fn set_up(options: &[&str]) -> Result<Self> {
         let cluster = Cluster::builder().control_planes(1).relays(1).start().await?;
         let layout = &cluster.layout;
         let folder = cluster.layout.root.join("image");
         let mut setup = Command::new(layout.sealane());
         setup.args(["setup", "--hostname=mx.clinic.example", "--domain=clinic.example"]);
-        tools::run(setup.args(["--sendmail", "--root"]).arg(&folder))?;
+        fs::create_dir_all(folder.join("etc"))?;
+        fs::write(folder.join("etc/mailname"), "Old.clinic.example\n")?;
+        tools::run(setup.args(options).args(["--sendmail", "--root"]).arg(&folder))?;
         let read = |name: &str| fs::read_to_string(folder.join("etc/sealane").join(name));
         cluster.apply_policy_and_wait(&read("sendmail-submitter.yaml")?).await?;
 
@@ -47,6 +58,14 @@ impl Machine {
         let config = format!("{config}{senders}\naliases: {}\n", aliases.display());
         fs::write(folder.join("sendmail.yaml"), config)?;
         Ok(Self { cluster, folder })
+    }
+
+    /// Replaces a text in the configuration.
+    fn configure(&self, old: &str, new: &str) -> Result<()> {
+        let path = self.folder.join("sendmail.yaml");
+        let config = fs::read_to_string(&path)?;
+        ensure!(config.contains(old), "{config}");
+        Ok(fs::write(path, config.replace(old, new))?)
     }
 
     fn command(&self) -> Command {
@@ -66,10 +85,10 @@ impl Machine {
         self.serve_with(self.command(), socket)
     }
 
-    /// Starts the service in a user namespace in which this account is root, and so sees the mail of all accounts.
-    fn serve_as_root(&self, socket: &UnixListener) -> Result<Running> {
+    /// Starts the service in a user namespace in which this account is `account`.
+    fn serve_as(&self, account: &str, socket: &UnixListener) -> Result<Running> {
         let mut unshare = Command::new("unshare");
-        unshare.arg("--map-root-user").arg(self.cluster.layout.sealane());
+        unshare.arg(format!("--map-user={account}")).arg(self.cluster.layout.sealane());
         self.serve_with(self.sendmail(unshare), socket)
     }
 
@@ -159,7 +178,7 @@ async fn sendmail_keeps_mail_while_the_relay_is_down_and_submits_it_once() -> Re
         let mut doctor = machine.cluster.layout.admin();
         doctor.env("SEALANE_SENDMAIL_SOCKET", machine.folder.join("socket"));
         let output = doctor.args(["doctor", "--no-dns"]).args(flags).output()?;
-        let is_named = String::from_utf8_lossy(&output.stdout).contains("1 message is kept as refused");
+        let is_named = String::from_utf8_lossy(&output.stdout).contains("2 messages are kept as refused");
         ensure!(is_named && output.status.code() == Some(exit_code), "{output:?}");
     }
     machine.send(&["--delete", "refused"], "", 0)?;
@@ -181,10 +200,10 @@ async fn sendmail_keeps_mail_as_refused_whose_repair_would_lose_a_hold_or_reveal
     machine.send(&CRON, "X-List: a,\nb\nBcc: secret@remote.example\n\nHello\n", 0)?;
     machine.mailq_shows("(refused: The header breaks off at line 2,").await?;
     machine.send(&CRON, "Subject: Cron\nDisk full: sda\n", 0)?;
-    wait::until("two notices and the repaired message", TIMEOUT, || async {
+    wait::until("one notice and the repaired message", TIMEOUT, || async {
         let delivered = machine.delivered().await?;
         let is_repaired = |text: &String| text.ends_with("\r\n\r\nDisk full: sda\r\n") && !text.contains("Broken-Line");
-        ensure!(delivered.len() == 3 && delivered.iter().any(is_repaired), "{delivered:?}");
+        ensure!(delivered.len() == 2 && delivered.iter().any(is_repaired), "{delivered:?}");
         ensure!(!delivered.concat().contains("secret"), "{delivered:?}");
         Ok(())
     })
@@ -195,7 +214,7 @@ async fn sendmail_keeps_mail_as_refused_whose_repair_would_lose_a_hold_or_reveal
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_spool_the_exit_code_of_sendmail_is_the_relays_answer() -> Result<()> {
     let mut machine = Machine::start().await?;
-    machine.send(&["-t", "-i"], "To: root@mx.clinic.example\n\nDirect\n", 0)?;
+    machine.send(&["-t", "-i"], "To: root@mx.clinic.example, root@old.clinic.example\nCc: bob@\n\nDirect\n", 0)?;
     machine.send(&FOREIGN, "", 69)?;
     let delivered = machine.delivered().await?;
     ensure!(matches!(&delivered[..], [one] if one.ends_with("Direct\r\n")), "{delivered:?}");
@@ -221,6 +240,55 @@ async fn without_a_spool_the_exit_code_of_sendmail_is_the_relays_answer() -> Res
     machine.cluster.pass()
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_message_that_sendmail_has_read_is_kept_and_a_retry_checks_its_sender() -> Result<()> {
+    let machine = Machine::start().await?;
+    machine.configure("aliases:", "limits: { messageSize: 2KiB }\naliases:")?;
+    let socket = UnixListener::bind(machine.folder.join("socket"))?;
+    let mut service = machine.serve_as("www-data", &socket)?;
+    machine.send(&["-t"], "From: WordPress <wordpress@site.example>\nTo: root\n\nfirst\n", 77)?;
+    machine.send(&["-t"], "From: a@site.example\nFrom: b@site.example\nTo: root\n\nsecond\n", 65)?;
+    machine.send(&CRON, &format!("{}third\n", "long\n".repeat(500)), 65)?;
+    machine.send(&["-t"], "To: root\nCc: bob@\n\nfourth\n", 0)?;
+    machine.mailq_shows(" in 4 Requests.").await?;
+    service.kill_and_reap();
+
+    // Root's retry lends the account none of root's rights.
+    let mut service = machine.serve_as("root", &socket)?;
+    let retried = machine.command().args(["--retry", "refused"]).output()?;
+    let errors = String::from_utf8(retried.stderr)?;
+    ensure!(errors.lines().count() == 4 && errors.contains("www-data may not send as wordpress@"), "{errors}");
+    service.kill_and_reap();
+
+    // A typing error in the configuration loses no mail either.
+    machine.configure("rewriteSenders: false", "rewriteSender: true")?;
+    machine.configure("2KiB", "1MiB")?;
+    std::thread::scope(|scope| {
+        let cron = scope.spawn(|| machine.send(&CRON, "fifth\n", 0));
+        while !cron.is_finished() {
+            let mut service = machine.command();
+            service.arg("--serve").arg(machine.folder.join("spool")).stdin(OwnedFd::from(socket.try_clone()?));
+            ensure!(service.status()?.code() == Some(78));
+        }
+        cron.join().expect("the call does not panic")
+    })?;
+    machine.configure("rewriteSender:", "rewriteSenders:")?;
+    let _service = machine.serve(&socket)?;
+    let _ = machine.command().args(["--retry", "refused"]).output()?;
+    wait::until("all five, and one notice", TIMEOUT, || async {
+        let delivered = machine.delivered().await?.concat();
+        let counts = ["first\r", "second\r", "third\r", "fourth\r", "fifth\r", "Subject: Refused mail"];
+        ensure!(counts.map(|text| delivered.matches(text).count()) == [1; 6], "{delivered}");
+        let authors =
+            "From: \"WordPress\" <www-data@clinic.example>\r\nReply-To: \"WordPress\" <wordpress@site.example>";
+        ensure!(delivered.contains(authors), "{delivered}");
+        Ok(())
+    })
+    .await?;
+    machine.mailq_shows("\"bob@\"\n\n\t\tTotal requests: 1\n").await?;
+    machine.cluster.pass()
+}
+
 /// Release 0.4.0 wrote this spool for root: a message that the relay refused, and one of cron while the relay was down.
 /// `mailq.txt` has what it listed, without the reason for the deferral, which the spool does not store.
 #[tokio::test(flavor = "multi_thread")]
@@ -230,9 +298,10 @@ async fn a_spool_of_cluster_version_18_is_listed_as_before_and_only_its_waiting_
     tools::run(Command::new("cp").arg("-r").arg(fixture.join("spool")).arg(&machine.folder))?;
     machine.cluster.kill(RELAY)?;
     let socket = UnixListener::bind(machine.folder.join("socket"))?;
-    let _service = machine.serve_as_root(&socket)?;
+    let _service = machine.serve_as("root", &socket)?;
     let listing = machine.mailq()?;
-    let stored: String = listing.split_inclusive('\n').filter(|line| !line.contains("(deferred: ")).collect();
+    let is_old = |line: &&str| !line.contains("(deferred: ") && *line != "\t\tTotal requests: 2\n";
+    let stored: String = listing.split_inclusive('\n').filter(is_old).collect();
     ensure!(stored == fs::read_to_string(fixture.join("mailq.txt"))?, "{listing}");
 
     machine.cluster.start(RELAY)?;

@@ -4,6 +4,7 @@ use sealane_message::{Edits, Event, Header, HeaderBuffer, Limits, Scanner, addre
 pub(crate) const ADDRESS_LISTS: &[&[u8]] = &[
     b"Ann (the (first)) <ann@a.example>, \"b \\\" c\"@b.example., Lee, Bob <bob@[192.0.2.1]>",
     b"Team: <@route.example,@other.example:a.b@c.example>, j\xc3\xbcrgen@d.example;, Nobody:;",
+    b"Doe, Pat <pat@a.example>, root # night\n \"|/bin/post -a, b\", :include:/list, Lee (sales <kim@b.example>",
 ];
 
 /// The streaming readers find the same fields and the same body as the reader of whole messages.
@@ -47,4 +48,21 @@ pub(crate) fn address_list(input: &[u8]) {
     }
     address::recover(value);
     address::mentioned_domains(value).for_each(drop);
+}
+
+/// The entries of a list are parts of it that do not overlap, and a recipient is read the same when it stands alone.
+pub(crate) fn recipients(input: &[u8]) {
+    use address::{EntryKind, Source};
+    let list = &*String::from_utf8_lossy(input);
+    for source in [Source::Arguments, Source::Alias, Source::Header(&|_| None)] {
+        let mut end = 0;
+        for entry in address::recipients(list, source) {
+            assert!(entry.offset >= end && list[entry.offset..].starts_with(entry.text), "{entry:?}");
+            end = entry.offset + entry.text.len();
+            if entry.kind == EntryKind::Recipient && !matches!(source, Source::Alias) {
+                let again = address::recipients(entry.text, source);
+                assert!(matches!(&again[..], [one] if (one.kind, one.text) == (entry.kind, entry.text)), "{entry:?}");
+            }
+        }
+    }
 }

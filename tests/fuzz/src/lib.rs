@@ -105,6 +105,8 @@ const SMTP: &[Target] = &[
     target("Dovecot", directory::read_dovecot_replies, samples::DOVECOT),
     target("socketmap", directory::read_socketmap_reply, samples::SOCKETMAP),
     target("policy delegation", sealane_mail_checks::fuzzing::read_policy_reply, samples::POLICY_REPLIES),
+    target("frames for the spool", sealane_sendmail::fuzzing::request, samples::SPOOL_FRAMES),
+    target("calls of sendmail", sealane_sendmail::fuzzing::call, samples::SENDMAIL_CALLS),
 ];
 
 const HEADER: &[Target] = &[
@@ -114,6 +116,7 @@ const HEADER: &[Target] = &[
     target("header readers", header::readers, samples::CONTENT),
     target("header edits", header::edits, samples::CONTENT),
     target("address lists", header::address_list, header::ADDRESS_LISTS),
+    target("lists of recipients", header::recipients, header::ADDRESS_LISTS),
 ];
 
 const CONTENT: &[Target] = &[

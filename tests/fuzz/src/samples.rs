@@ -186,3 +186,22 @@ pub(crate) const DMARC_REPORTS: &[&[u8]] = &[
     b"Content-Type: text/xml\r\n\r\n<!DOCTYPE feedback [<!ENTITY a \"b\">]><feedback><![CDATA[x]]>&a;&#65;</feedback>",
     b"\x50\x4b\x03\x04\x14\x00\x00\x00\x08\x00\x00\x00\x21\x00\x3c\xd7\x4a\xfa\x0f\x00\x00\x00\x15\x00\x00\x00\x01\x00\x00\x00\x72\xb3\x49\x4b\x4d\x4d\x49\x4a\x4c\xce\xb6\xb3\xd1\x87\x33\x01\x50\x4b\x01\x02\x14\x03\x14\x00\x00\x00\x08\x00\x00\x00\x21\x00\x3c\xd7\x4a\xfa\x0f\x00\x00\x00\x15\x00\x00\x00\x01\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x00\x80\x01\x00\x00\x00\x00\x72\x50\x4b\x05\x06\x00\x00\x00\x00\x01\x00\x01\x00\x2f\x00\x00\x00\x2e\x00\x00\x00\x00\x00",
 ];
+
+pub(crate) const SPOOL_FRAMES: &[&[u8]] = &[
+    b"SLSEND01\0\0\0\x06\0\0\0\x04\"List\"text",
+    b"SLSEND01\0\0\0\x3b\0\0\0\x09{\"Send\":{\"recipients\":[],\"reads_recipients\":true,\"dsn\":{}}}To: root\n",
+];
+
+pub(crate) const SENDMAIL_CALLS: &[&[u8]] = &[
+    br#"{"Send":{"sender":"ann+x@a.example","full_name":"Ann","recipients":["root"],"reads_recipients":true,"dsn":{}}}
+From: "Lee, Ann" (x) <ann@a.example>
+Sender: ann
+To: Doe, Pat <pat@far.example>, root+cron@localhost
+
+text"#,
+    br#"{"Send":{"sender":"ceo@a.example","recipients":["Kim <kim@far.example>"],"reads_recipients":false,"dsn":{}}}
+From: =?utf-8?q?Ceo?= <ceo@a.example>
+From: Scanner <>
+Bcc: a,
+b"#,
+];

@@ -63,13 +63,17 @@ const fn simulation(expected: &'static str) -> Catcher {
 /// The simulation's message about a busy loop in which no simulated time passes.
 const BUSY_LOOP: &str = "a task goes round without time passing";
 
+const FORWARDER: &[Catcher] =
+    &[test("relay_node", "tests::forwarder::only_a_forwarders_own_automatic_reply_is_signed_and_only_with_dkim")];
+
 /// All mutants. M1 to M15 are the classic mistakes of a durable relay, and M16 to M20 concern
 /// unknown outcomes and leases. M21 to M26 reintroduce bugs that the simulation found
 /// (`tests/sim/regressions.seeds`). M27 to M29 concern signatures and encryption, M30 to M32
 /// idempotency keys and events, M33 the return of redundancy, M34 to M36 the plan of a message,
 /// M37 to M39 who may do what, M40 the mail that we write, M41 decrypted mail, M42 and M43
-/// missing links, M44 tenants, M45 damaged content, M46 to M49 required encryption, and M50 a stale policy.
-pub(super) const MUTANTS: [Mutant; 50] = [
+/// missing links, M44 tenants, M45 damaged content, M46 to M49 required encryption, M50 a stale policy,
+/// M51 and M52 the spool of `sendmail`, and M53 to M56 the mail of a forwarder.
+pub(super) const MUTANTS: [Mutant; 56] = [
     Mutant {
         name: "M1",
         breaks: "250 is said before the entry is committed",
@@ -395,4 +399,25 @@ pub(super) const MUTANTS: [Mutant; 50] = [
         )],
     },
     Mutant { name: "M50", breaks: "a relay stays with a node that is cut off", caught_by: &[simulation("INV-20: ")] },
+    Mutant {
+        name: "M51",
+        breaks: "sendmail replies before the message is synced",
+        caught_by: &[test("sealane_sendmail", "spool::tests::a_message_whose_sync_fails_is_not_acknowledged")],
+    },
+    Mutant {
+        name: "M52",
+        breaks: "a retry does not check the sender again",
+        caught_by: &[test(
+            "sealane_sendmail",
+            "compose::tests::senders::a_retry_checks_the_sender_again_as_the_original_account",
+        )],
+    },
+    Mutant { name: "M53", breaks: "a forwarder's mail with a sender is signed", caught_by: FORWARDER },
+    Mutant { name: "M54", breaks: "a forwarder's mail without Auto-Submitted is signed", caught_by: FORWARDER },
+    Mutant { name: "M55", breaks: "a forwarder's mail with a Received field is signed", caught_by: FORWARDER },
+    Mutant {
+        name: "M56",
+        breaks: "a forwarder's reply is signed for a domain that is not served",
+        caught_by: FORWARDER,
+    },
 ];

@@ -22,6 +22,7 @@ const CORRECTED_IN_19: &[Correction] = &[
     ("backup", ".software = ", "It is the package version of the program that wrote the backup."),
     ("policy explain", ".tlsLifetime = ", "Mail for a served domain waits for its whole lifetime."),
     ("policy schema", ".tlsLifetime.description = ", "The description says so."),
+    ("import postfix", "If cron or PHP send mail", "The step describes `rewriteSenders`, which `setup` now writes."),
 ];
 
 const CORRECTED_IN_18: &[Correction] = &[
