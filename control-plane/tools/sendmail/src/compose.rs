@@ -185,7 +185,9 @@ pub(crate) fn check_again(site: &Site<'_>, message: &Message) -> Result<Origin, 
     match (message.envelope.origin, origin) {
         (_, Origin::Forwarded) => {}
         _ if mutant!(RetriesUnchecked) => {}
-        (Origin::Written, Origin::Written) => Authority::new(site, owner)?.check_composed(message)?,
+        (Origin::Written, Origin::Written) => Authority::new(site, owner)?.check_composed(message).map_err(|why| {
+            why.exit.because(format!("{why}. To have it rewritten, save it with --show, and send it anew"))
+        })?,
         (Origin::Forwarded, Origin::Written) => {
             return Err(Exit::NoPerm.because(format!("the account {} is no longer a forwarder", owner.name)));
         }

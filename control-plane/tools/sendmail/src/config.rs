@@ -17,6 +17,8 @@ use std::{
 
 /// Where the configuration is, unless `SEALANE_SENDMAIL_CONFIG` names another file.
 pub const DEFAULT_PATH: &str = "/etc/sealane/sendmail.yaml";
+/// The copy of that file which systemd makes for the service.
+const SERVICE_COPY: &str = "/run/sealane-sendmail/sendmail.yaml";
 pub(crate) const DEFAULT_ALIASES: &str = "/etc/aliases";
 /// The highest value of `limits.messageSize`, in bytes. A message is composed in memory.
 pub(crate) const MAX_MESSAGE_BYTES: u64 = 256 << 20;
@@ -66,7 +68,8 @@ impl Config {
             )),
             _ => Exit::Config.because(format!("{}: {error}", path.display())),
         })?;
-        Self::parse(&bytes).map_err(|why| Exit::Config.because(format!("{}: {why}", path.display())))
+        let original = if path == Path::new(SERVICE_COPY) { Path::new(DEFAULT_PATH) } else { path };
+        Self::parse(&bytes).map_err(|why| Exit::Config.because(format!("{}: {why}", original.display())))
     }
 
     pub(crate) fn parse(bytes: &[u8]) -> Result<Self, String> {

@@ -53,13 +53,25 @@ impl Service {
         let limits = config.as_ref().map_or_else(|_| Limits::default(), |config| config.limits);
         let now = Instant::now();
         let spool = Spool::open(folder, limits, now)?;
-        let mut notices = Notices::default();
-        for (_, envelope) in spool.envelopes().filter(|(_, e)| !e.refused.is_empty() && !e.is_postponed()) {
-            let age_s = jiff::Timestamp::now().as_second().saturating_sub(envelope.arrived_s);
-            notices.assume_told(envelope.owner.uid, Duration::from_secs(age_s.try_into().unwrap_or(0)), now);
-        }
+        let notices = Notices::restore(&spool.saved_notices(), now, jiff::Timestamp::now());
         let (spool, notices) = (SharedSpool::new(spool), Mutex::new(notices));
         Ok(Self { config: config.map(Arc::new), limits, spool, notices, wake: Notify::new() })
+    }
+
+    /// Returns the configuration. Only root learns why it is invalid, because that may quote a password.
+    fn config_for(&self, caller: Uid) -> Result<Arc<Config>, Failure> {
+        let concealed = || Exit::Config.because("sendmail.yaml is invalid: mailq tells root why");
+        self.config.clone().map_err(|why| if caller == Uid::ROOT { why } else { concealed() })
+    }
+
+    /// Writes what root has not been told to the spool, if that has changed.
+    async fn save_notices(&self) {
+        let saved = self.notices().save(Instant::now(), jiff::Timestamp::now());
+        if let Some(saved) = saved
+            && let Err(error) = self.spool.with(move |spool| spool.save_notices(&saved)).await
+        {
+            tracing::error!(%error, "the refusals of which root has not been told would not survive a restart");
+        }
     }
 
     fn notices(&self) -> MutexGuard<'_, Notices> {
@@ -131,6 +143,7 @@ pub(crate) async fn run(config: Result<Config, Failure>, folder: &Path) -> Resul
     // An attempt that ends here is repeated, which `deduplicate` makes harmless.
     delivery.abort();
     let _ = delivery.await;
+    service.save_notices().await;
     service.config.clone().map(drop)
 }
 

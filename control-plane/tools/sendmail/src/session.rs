@@ -167,6 +167,14 @@ mod tests {
     }
 
     #[test]
+    fn a_bare_lf_in_the_text_is_kept_and_ends_nothing() {
+        let text = "a\nb\n.\nMAIL FROM:<x>\n.\r\n";
+        let (codes, calls) =
+            converse(&format!("HELO a\r\nMAIL FROM:<>\r\nRCPT TO:<b@far.example>\r\nDATA\r\n{text}.\r\n"));
+        assert_eq!((&*codes, calls), ("220 250 250 250 354 250", vec![format!("<> b@far.example {text}")]));
+    }
+
+    #[test]
     fn what_a_call_cannot_carry_is_refused_and_not_ignored() {
         let input = "HELO a\nSTARTTLS\nAUTH PLAIN\nMAIL FROM:<a> REQUIRETLS\nMAIL FROM:<a> SIZE=1 BODY=8BITMIME\n\
                      RCPT TO:<b> NOTIFY=SUCCESS\nQUIT\n";

@@ -83,6 +83,15 @@ impl Spool {
         Ok(Self { folder, limits, entries })
     }
 
+    /// Returns what was last given to [`Self::save_notices`], or nothing.
+    pub(crate) fn saved_notices(&self) -> Vec<u8> {
+        self.folder.read_notices().unwrap_or_default()
+    }
+
+    pub(crate) fn save_notices(&self, state: &[u8]) -> io::Result<()> {
+        self.folder.write_notices(state)
+    }
+
     /// Adds a message if its owner's share has room. When this returns, the message survives a power loss. It replaces an
     /// uncomposed message with this id.
     pub(crate) fn add(&mut self, id: SpoolId, message: &Message, now: Instant) -> Result<(), Failure> {

@@ -83,6 +83,7 @@ impl<'a> Aliases<'a> {
             included: HashSet::new(),
             known: HashSet::new(),
             addresses: Vec::new(),
+            missed: Vec::new(),
             warnings: Vec::new(),
             further_warnings: 0,
         }
@@ -169,6 +170,8 @@ pub(super) struct Expansion<'a> {
     /// The entries of `addresses` in lower case.
     known: HashSet<String>,
     addresses: Vec<String>,
+    /// The aliases of which somebody misses the message, because a member or a file cannot be read.
+    missed: Vec<Refusal>,
     warnings: Vec<String>,
     further_warnings: usize,
 }
@@ -195,11 +198,15 @@ impl Expansion<'_> {
         }
     }
 
-    pub(super) fn finish(mut self, refused: Vec<Refusal>) -> Expanded {
+    pub(super) fn finish(mut self, mut refused: Vec<Refusal>) -> Expanded {
         if self.further_warnings > 0 {
             self.warnings.push(format!("{} more entries get no mail", self.further_warnings));
         }
-        self.warnings.extend(self.aliases.table.get().and_then(|table| table.as_ref().err()).cloned());
+        if let Some(Err(why)) = self.aliases.table.get() {
+            self.warnings.push(why.clone());
+            refused.push(Refusal::of_text("aliases", why));
+        }
+        refused.append(&mut self.missed);
         Expanded { addresses: self.addresses, refused, warnings: self.warnings }
     }
 
@@ -208,9 +215,15 @@ impl Expansion<'_> {
         self.path.push(source.to_owned());
         let mut is_any_usable = false;
         for member in members {
+            let is_for_people = !matches!(member, Member::Delivery(_));
             match self.member(name, member) {
                 Ok(is_usable) => is_any_usable |= is_usable,
-                Err(why) => self.warn(warning(name, &why)),
+                Err(why) => {
+                    if is_for_people && self.missed.len() < MAX_WARNINGS {
+                        self.missed.push(Refusal::of_text(name, &warning(name, &why)));
+                    }
+                    self.warn(warning(name, &why));
+                }
             }
         }
         self.path.pop();

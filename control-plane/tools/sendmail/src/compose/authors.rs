@@ -18,6 +18,8 @@ use sealane_types::Mailbox;
 
 /// The fields that mail programs show as the author.
 pub(super) const FIELDS: [&str; 2] = ["From", "Sender"];
+/// The field that Dovecot adds to the mail that a Sieve script redirects.
+const REDIRECT_FIELD: &str = "X-Sieve-Redirected-From";
 /// Maximum number of replaced authors that Reply-To names.
 const MAX_REPLY_ADDRESSES: usize = 10;
 
@@ -90,8 +92,16 @@ impl<'a> Authority<'a> {
 
     /// Returns the envelope sender, or `None` for `<>`, and the fields that name the authors.
     pub(super) fn decide(&self, call: &Call, fields: &[Field<'_>]) -> Result<(Option<Mailbox>, Vec<u8>), Failure> {
-        let rewrites = self.site.config.rewrite_senders;
         let all = |name| Vec::from_iter(fields.iter().copied().filter(|field| field.is(name)));
+        // A relay signs this account's mail, so it must not be a stranger's that is passed on or answered.
+        if !all(REDIRECT_FIELD).is_empty() {
+            let name = &self.user.name;
+            return Err(
+                Exit::NoPerm.because(format!("the account {name} redirects mail: see forwarders in sendmail.yaml"))
+            );
+        }
+        let is_reply = matches!(self.any_reverse_path(call), Ok(None));
+        let rewrites = self.site.config.rewrite_senders && !is_reply && all("Received").is_empty();
         let from = all("From");
         let mut name = call.full_name.clone().unwrap_or_default();
         let mut replaced = Vec::new();
@@ -160,6 +170,14 @@ impl<'a> Authority<'a> {
         let value = field.text();
         let texts = |all: &[address::Mailbox]| all.iter().map(ToString::to_string).collect();
         if value.contains('@') && field.has_usable_value() {
+            // In `Ann ann@a.example`, the obsolete syntax would join both words into one address.
+            if let Some((name, last)) = value.rsplit_once(' ')
+                && !name.contains(['@', '<', '(', '"', ',', ':'])
+                && !name.ends_with('.')
+                && Mailbox::parse(last).is_ok_and(|address| address.is_plain())
+            {
+                return (vec![last.to_owned()], false);
+            }
             return match address::parse(&value) {
                 Ok(list) => (texts(&list.mailboxes), list.is_plain),
                 Err(_) => (texts(&address::recover(&value)), false),

@@ -9,7 +9,7 @@ use crate::{
 const MAX_LISTED: usize = 20;
 
 /// The refusals of one account's mail of which root has not been told.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub(crate) struct Untold {
     pub(crate) owner: User,
     /// The first refusals, each with the id of its message if that is kept.
@@ -68,5 +68,7 @@ pub(crate) fn notice(site: &Site<'_>, stamp: Stamp, untold: &Untold) -> Result<M
     let mut message = compose(site, stamp, &root, &call, text.as_bytes())?.message;
     message.envelope.owner = owner.clone();
     message.envelope.is_notice = true;
+    // A fault of the aliases must not keep the notice itself in the spool.
+    message.envelope.refused.clear();
     Ok(message)
 }

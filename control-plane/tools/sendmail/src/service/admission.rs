@@ -51,7 +51,7 @@ async fn compose_and_add(
     given: Arc<(Call, Vec<u8>)>,
     is_wanted: impl FnOnce(&Spool) -> bool + Send + 'static,
 ) -> Result<Vec<String>, Failure> {
-    let (config, owner, id) = (service.config.clone()?, user.clone(), stamp.id);
+    let (config, owner, id) = (service.config_for(user.uid)?, user.clone(), stamp.id);
     let composing =
         move || machine::with_site(&config, |site| compose::compose(site, stamp, &owner, &given.0, &given.1));
     let Composed { message, warnings } = blocking(composing).await?;

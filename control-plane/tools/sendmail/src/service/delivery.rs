@@ -16,6 +16,7 @@ const BATCH: usize = 50;
 pub(super) async fn run(service: &Service, config: &Arc<Config>) {
     loop {
         notify_root(service, config).await;
+        service.save_notices().await;
         // Each origin has a login of its own, and the failure of one must not delay the other.
         let mut is_idle = true;
         for origin in [Origin::Written, Origin::Forwarded] {

@@ -20,7 +20,11 @@ pub(super) async fn serve(service: Arc<Service>, mut stream: UnixStream, uid: Ui
     {
         Ok((request, content)) => answer(&service, uid, request, content).await,
         Err(error @ ReadError::TooLarge(_)) => {
-            service.report(&machine::user(uid).await, None, &[Refusal::of_text("", &error.to_string())]);
+            service.report(
+                &machine::user(uid).await,
+                None,
+                &[Refusal { recipient: "its recipients".to_owned(), reply: error.to_string() }],
+            );
             Err(Exit::DataErr.because(format!("{error}, and is not kept")))
         }
         Err(error) => Err(Exit::TempFail.because(error.to_string())),
@@ -46,7 +50,7 @@ async fn answer(
 ) -> Result<(Success, Vec<u8>), Failure> {
     let spool = &service.spool;
     if !matches!(request, Request::Send(_)) {
-        service.config.clone()?;
+        service.config_for(uid)?;
     }
     let mut success = Success::Done;
     match request {

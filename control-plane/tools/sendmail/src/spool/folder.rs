@@ -11,6 +11,8 @@ use std::{
 
 /// The name of the file that is being written. Nobody has been told that its content is safe.
 const UNFINISHED: &str = "unfinished";
+/// The name of the file with the refusals of which root has not been told.
+const NOTICES: &str = "notices";
 
 #[derive(Debug)]
 pub(super) struct Folder {
@@ -47,7 +49,19 @@ impl Folder {
         file::decode(&fs::read(self.path.join(id.to_string()))?).map_err(io::Error::other)
     }
 
+    pub(super) fn read_notices(&self) -> io::Result<Vec<u8>> {
+        fs::read(self.path.join(NOTICES))
+    }
+
+    pub(super) fn write_notices(&self, bytes: &[u8]) -> io::Result<()> {
+        self.replace(NOTICES, bytes)
+    }
+
     pub(super) fn write(&self, id: SpoolId, bytes: &[u8]) -> io::Result<()> {
+        self.replace(&id.to_string(), bytes)
+    }
+
+    fn replace(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
         let unfinished = self.path.join(UNFINISHED);
         let mut options = OpenOptions::new();
         options.write(true).create(true).truncate(true).mode(0o600);
@@ -57,7 +71,7 @@ impl Folder {
             let _ = fs::remove_file(&unfinished);
             return Err(error);
         }
-        fs::rename(&unfinished, self.path.join(id.to_string()))?;
+        fs::rename(&unfinished, self.path.join(name))?;
         sync(&self.handle)
     }
 

@@ -151,6 +151,8 @@ pub(super) struct DataScanner {
     held: Option<HeldCrs>,
     /// Whether that repair begins at the end of the header, which is still to come.
     awaits_body: bool,
+    /// Whether a bare LF in a session with CRLF is passed on as a byte of its line.
+    keeps_bare_lf: bool,
     /// The first fault found in the message.
     pub(super) fault: Option<ContentFault>,
 }
@@ -158,12 +160,26 @@ pub(super) struct DataScanner {
 impl DataScanner {
     pub(super) fn new(line_end: LineEnd) -> Self {
         let position = LinePosition::LineStart;
-        Self { line_end, position, clean: true, line: 0, held: None, awaits_body: false, fault: None }
+        Self {
+            line_end,
+            position,
+            clean: true,
+            line: 0,
+            held: None,
+            awaits_body: false,
+            keeps_bare_lf: false,
+            fault: None,
+        }
     }
 
     pub(super) fn repairing(self, repair: CrRepair) -> Self {
         let held = (repair == CrRepair::Everywhere).then(HeldCrs::default);
         Self { held, awaits_body: repair == CrRepair::InBody, ..self }
+    }
+
+    /// Keeps bare LFs if the session `is_local`, whose driver repairs them. They never end a line or the data.
+    pub(super) fn local(self, is_local: bool) -> Self {
+        Self { keeps_bare_lf: is_local && self.line_end == LineEnd::CrLf, ..self }
     }
 
     fn record_fault(&mut self, fault: ContentFault) {
@@ -181,6 +197,10 @@ impl DataScanner {
 
     /// Handles the line ending `found` at the end of a line of text.
     fn end_line(&mut self, found: LineEnd, out: &mut BytesMut) {
+        if self.keeps_bare_lf && !self.is_line_end(found) {
+            self.position = LinePosition::Text;
+            return out.put_u8(b'\n');
+        }
         self.position = LinePosition::LineStart;
         self.held.iter_mut().for_each(HeldCrs::clear);
         if self.line == 0 && std::mem::take(&mut self.awaits_body) {

@@ -63,3 +63,14 @@ fn a_name_that_is_completed_for_the_envelope_is_completed_in_the_header() {
     let many = with_header(format!("To: {}", ["ann"; 200].join(",")).as_bytes()).unwrap().message;
     assert!(text(&many).lines().all(|line| line.len() < 120), "{}", text(&many));
 }
+
+#[test]
+fn a_message_is_kept_for_the_members_of_an_alias_that_cannot_be_read() {
+    for (members, expected) in [("bob@, carl", 1), (":include:/missing, carl", 1), ("|/bin/post, carl", 0)] {
+        let aliases = format!("team: {members}");
+        let composed =
+            with_site(&[("/etc/aliases", &aliases)], |site| compose(site, STAMP, &user("ann"), &to("team"), b""));
+        let envelope = composed.unwrap().message.envelope;
+        assert_eq!((&*envelope.pending.join(" "), envelope.refused.len()), ("carl@a.example", expected), "{members}");
+    }
+}

@@ -23,6 +23,7 @@ fn an_account_may_use_its_own_address_with_an_extension() {
 fn with_rewrite_senders_mail_leaves_under_the_own_address_and_replies_go_to_the_original() {
     for (sender, header, expected) in [
         (None, "From: WordPress <wp@b.example>", "\"WordPress\" <ann@a.example> | \"WordPress\" <wp@b.example>"),
+        (None, "From: Word Press wp@b.example", "<ann@a.example> | <wp@b.example>"),
         (None, "From: wp@b.example\nReply-To: kim@far.example", "<ann@a.example> | kim@far.example"),
         (None, "From: wp@b.example\nReply-To:\nSender: wp@b.example", "<ann@a.example> | <wp@b.example>"),
         (None, "From: wp@b.example\nFrom: shop@b.example", "<ann@a.example> | <wp@b.example>, <shop@b.example>"),
@@ -35,6 +36,18 @@ fn with_rewrite_senders_mail_leaves_under_the_own_address_and_replies_go_to_the_
             Fields::new(&message.content).filter(|f| ["From", "Sender", "Reply-To"].iter().any(|name| f.is(name)));
         assert_eq!(Vec::from_iter(fields.map(|field| field.text())).join(" | "), expected);
         assert_eq!(message.envelope.sender, "ann@a.example");
+    }
+}
+
+#[test]
+fn a_strangers_mail_never_becomes_that_of_an_account_which_is_no_forwarder() {
+    for (sender, header) in [
+        ("eve@far.example", "Received: by mx\nFrom: ann@a.example"),
+        ("ann@a.example", "Received: by mx\nFrom: Ann <eve@far.example>"),
+        ("ann@a.example", "X-Sieve-Redirected-From: ann@a.example\nFrom: ann@a.example"),
+        ("<>", "Auto-Submitted: auto-replied\nFrom: postmaster@a.example"),
+    ] {
+        assert_eq!(under("rewriteSenders: true", "ann", Some(sender), header), Err(Exit::NoPerm), "{header}");
     }
 }
 

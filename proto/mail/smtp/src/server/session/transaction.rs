@@ -127,7 +127,7 @@ impl ServerSession {
             (DriverRequest::Data, Verdict::Accept) => {
                 self.reply(&Reply::bare(354, "End data with <CR><LF>.<CR><LF>"));
                 let line_end = self.line_end.unwrap_or(LineEnd::CrLf);
-                self.state = State::Data(DataScanner::new(line_end).repairing(self.cr_repair));
+                self.state = State::Data(DataScanner::new(line_end).repairing(self.cr_repair).local(self.is_local));
             }
             (DriverRequest::Chunk(chunk), Verdict::Accept) => {
                 self.chunks = Some(ChunkScanner::new(self.binary).repairing(self.cr_repair));

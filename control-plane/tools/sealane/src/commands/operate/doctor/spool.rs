@@ -20,7 +20,7 @@ pub(super) async fn check(grace_ms: u64) -> Vec<Finding> {
             findings
         }
         Err(cause) => {
-            let help = "cron and other programs cannot send mail. Read: journalctl -u sealane-sendmail -n 50";
+            let help = "the mail of cron and other programs cannot leave. Read: journalctl -u sealane-sendmail -n 50";
             vec![warn(SUBJECT, cause, help)]
         }
     }
