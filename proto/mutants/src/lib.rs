@@ -132,6 +132,16 @@ pub enum Mutant {
     SignsReceivedReply = 55,
     /// Likewise, although its author is in no served domain.
     SignsReplyOfAnyDomain = 56,
+    /// Mail from any connector of a tenant counts as its own.
+    TrustsAnyConnector = 57,
+    /// Mail from a tenant's connector, and its automatic replies, count as its own whatever their author.
+    SignsAnyAuthorOfTenant = 58,
+    /// A tenant's bounce counts as an automatic reply.
+    SignsTenantsBounce = 59,
+    /// Mail from `<>` counts as a tenant's automatic reply without the stamps of a mailbox.
+    SignsUnstampedReply = 60,
+    /// A provider's root vouches for any name of a client.
+    TrustsProviderRootForAnyName = 61,
 }
 
 /// Whether this process breaks the rule of that [`Mutant`]: never, in a product build.

@@ -43,6 +43,7 @@ impl From<v1::TlsFacts> for TlsFacts {
             server_name: t.server_name,
             verification: t.verification,
             peer_certificate_sha256: t.peer_certificate_sha256.to_vec(),
+            root: None,
         }
     }
 }

@@ -119,7 +119,8 @@ mod tests {
     }
 
     fn delivered(decryption: v1::Decryption) -> v1::MessageHistory {
-        let handling = v1::Handling { decryption: Some(Box::new(decryption)), ..Default::default() };
+        let learning = if decryption.format.is_empty() { "" } else { "learnt" }.to_owned();
+        let handling = v1::Handling { decryption: Some(Box::new(decryption)), learning, ..Default::default() };
         let reply =
             v1::Reply { protection: handling.summary(), handling: Some(Box::new(handling)), ..Default::default() };
         v1::MessageHistory { recipients: vec![part(State::Delivered, 1, reply)], ..Default::default() }

@@ -63,6 +63,7 @@ const fn simulation(expected: &'static str) -> Catcher {
 /// The simulation's message about a busy loop in which no simulated time passes.
 const BUSY_LOOP: &str = "a task goes round without time passing";
 
+const TENANT: &[Catcher] = &[test("relay_node", "tests::tenant::published::only_the_tenants_own_mail_is_signed")];
 const FORWARDER: &[Catcher] =
     &[test("relay_node", "tests::forwarder::only_a_forwarders_own_automatic_reply_is_signed_and_only_with_dkim")];
 
@@ -72,8 +73,8 @@ const FORWARDER: &[Catcher] =
 /// idempotency keys and events, M33 the return of redundancy, M34 to M36 the plan of a message,
 /// M37 to M39 who may do what, M40 the mail that we write, M41 decrypted mail, M42 and M43
 /// missing links, M44 tenants, M45 damaged content, M46 to M49 required encryption, M50 a stale policy,
-/// M51 and M52 the spool of `sendmail`, and M53 to M56 the mail of a forwarder.
-pub(super) const MUTANTS: [Mutant; 56] = [
+/// M51 and M52 the spool of `sendmail`, M53 to M56 the mail of a forwarder, and M57 to M61 that of a tenant.
+pub(super) const MUTANTS: [Mutant; 61] = [
     Mutant {
         name: "M1",
         breaks: "250 is said before the entry is committed",
@@ -419,5 +420,14 @@ pub(super) const MUTANTS: [Mutant; 56] = [
         name: "M56",
         breaks: "a forwarder's reply is signed for a domain that is not served",
         caught_by: FORWARDER,
+    },
+    Mutant { name: "M57", breaks: "mail from any connector of a tenant is signed", caught_by: TENANT },
+    Mutant { name: "M58", breaks: "a tenant's mail is signed for an author outside senders", caught_by: TENANT },
+    Mutant { name: "M59", breaks: "a tenant's bounce is signed", caught_by: TENANT },
+    Mutant { name: "M60", breaks: "a stranger's automatic reply that a tenant forwards is signed", caught_by: TENANT },
+    Mutant {
+        name: "M61",
+        breaks: "a provider's root vouches for any name",
+        caught_by: &[test("relay_node", "auth::provider_cas::tests::a_providers_root_counts_only_for_its_mail_hosts")],
     },
 ];
