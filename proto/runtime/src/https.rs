@@ -87,7 +87,7 @@ pub enum Error {
     /// The TCP connection could not be established.
     #[error("{cause}")]
     Connect {
-        /// The last published address that was tried.
+        /// The published address at which it failed.
         address: Option<IpAddr>,
         /// Why it failed.
         cause: io::Error,

@@ -112,6 +112,16 @@ async fn connect_by_name(Server { host, port, .. }: Server<'_>) -> Result<Socket
     socket.map_err(|cause| Error::Connect { address: None, cause })
 }
 
+/// Ranks the failure at one address by how much it leaves open whether a server runs. An address family that this
+/// machine lacks says nothing, and a refusal is the server's result only if no address was silent.
+fn doubt(error: &io::Error) -> u8 {
+    match error.kind() {
+        io::ErrorKind::NetworkUnreachable | io::ErrorKind::AddrNotAvailable => 0,
+        io::ErrorKind::ConnectionRefused => 1,
+        _ => 2,
+    }
+}
+
 async fn connect_published(server: Server<'_>) -> Result<(Socket, Peer), Error> {
     let mut error = Error::NoAddress;
     for ip in server.route.permitted() {
@@ -121,7 +131,9 @@ async fn connect_published(server: Server<'_>) -> Result<(Socket, Peer), Error> 
             Ok(Err(cause)) => cause,
             Err(_) => io::Error::new(io::ErrorKind::TimedOut, "no connection within 5 s"),
         };
-        error = Error::Connect { address: Some(ip), cause };
+        if !matches!(&error, Error::Connect { cause: earlier, .. } if doubt(earlier) > doubt(&cause)) {
+            error = Error::Connect { address: Some(ip), cause };
+        }
     }
     Err(error)
 }

@@ -8,10 +8,17 @@ use hyper::{
 };
 use sealane_runtime::https::{Body, Route, Server};
 use std::net::IpAddr;
+use url::Url;
 
 /// The maximum size of a CRL, in bytes. That is about 300,000 entries.
 const MAX_CRL_BYTES: usize = 16 << 20;
 const MAX_REDIRECTS: usize = 2;
+
+/// Returns the target of a redirect from `url`, which may be relative (RFC 9110 section 10.2.2).
+fn redirected(url: &str, location: &str) -> Result<String, String> {
+    let target = Url::parse(url).and_then(|base| base.join(location));
+    target.map(String::from).map_err(|_| "the server redirects to an invalid address".to_owned())
+}
 
 impl Resolver {
     /// Returns the file at `url`, or why there is none. Only the `private_hosts` may have a private address. The
@@ -22,7 +29,7 @@ impl Resolver {
             let (head, body) = self.request_crl(web, &url, private_hosts).await?.into_parts();
             let location = head.headers.get(LOCATION).and_then(|value| value.to_str().ok());
             match location.filter(|_| head.status.is_redirection()) {
-                Some(next) => next.clone_into(&mut url),
+                Some(next) => url = redirected(&url, next)?,
                 None if head.status != StatusCode::OK => {
                     return Err(format!("the server returned status {}", head.status));
                 }
@@ -74,5 +81,22 @@ impl Resolver {
             }
             other => other.to_string(),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_redirect_may_be_relative() {
+        for (location, expected) in [
+            ("/new/ca.crl", "http://ca.example:81/new/ca.crl"),
+            ("../ca 2.crl?v=2", "http://ca.example:81/ca%202.crl?v=2"),
+            ("//cdn.example/ca.crl", "http://cdn.example/ca.crl"),
+            ("https://cdn.example/ca.crl", "https://cdn.example/ca.crl"),
+        ] {
+            assert_eq!(redirected("http://ca.example:81/old/ca.crl", location).as_deref(), Ok(expected));
+        }
     }
 }

@@ -37,7 +37,7 @@ pub use facts::hop_facts;
 pub use hop::{Egress, Endpoint, Hop, HopSource, StaticRoute};
 pub use post::{PostError, WebAddress};
 pub use reported::{PolicyKind, ReportedPolicy};
-pub use resolver::{PublishedKeys, Resolved, Resolver, ResolverOptions, SenderDomain};
+pub use resolver::{PublishedKeys, Resolved, Resolver, ResolverOptions, SenderDomain, WkdError};
 pub use tlsa::{DANE_EE, DANE_TA, HostEvidence, TlsaRecord};
 
 use sealane_tls_policy::Row;

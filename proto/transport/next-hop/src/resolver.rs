@@ -28,7 +28,7 @@ use std::{
 };
 use tokio::time::{Instant, timeout_at};
 
-pub use keys::PublishedKeys;
+pub use keys::{PublishedKeys, WkdError};
 
 /// Settings of the resolver.
 #[derive(Clone)]

@@ -9,8 +9,8 @@ use crate::{
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest};
 use data_encoding::{Encoding, HEXLOWER, Specification};
 use hickory_resolver::proto::rr::{RData, RecordType};
-use sealane_types::Mailbox;
-use std::{fmt::Write, sync::LazyLock};
+use sealane_types::{DomainName, Mailbox};
+use std::{fmt::Write, net::IpAddr, sync::LazyLock};
 
 /// The certificates and keys found for a mailbox, not yet parsed or validated.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -19,6 +19,17 @@ pub struct PublishedKeys {
     pub certificates: Vec<Vec<u8>>,
     /// OpenPGP keys without armor.
     pub openpgp: Vec<Vec<u8>>,
+}
+
+/// Why a Web Key Directory has given no answer.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum WkdError {
+    /// Its host exists only through a wildcard record, and refuses connections. Most such domains have no directory.
+    #[error("{0}")]
+    ClosedWildcard(String),
+    /// Any other failure, which is temporary.
+    #[error("{0}")]
+    Temporary(String),
 }
 
 /// The SMIMEA parameters of a record that holds a whole end-entity certificate: usage 3, selector
@@ -91,11 +102,11 @@ impl Resolver {
         })
     }
 
-    /// Fetches a mailbox's OpenPGP key from its domain's Web Key Directory. An error is temporary.
+    /// Fetches a mailbox's OpenPGP key from its domain's Web Key Directory.
     ///
     /// # Cancel safety
     /// Cancel safe: only the fetch is lost.
-    pub async fn key_from_wkd(&self, web: &WebClient, mailbox: &Mailbox) -> Result<Option<Vec<u8>>, String> {
+    pub async fn key_from_wkd(&self, web: &WebClient, mailbox: &Mailbox) -> Result<Option<Vec<u8>>, WkdError> {
         let Some(domain) = mailbox.domain().filter(|d| d.literal().is_none()) else {
             return Ok(None);
         };
@@ -109,11 +120,15 @@ impl Resolver {
         match dns::addresses(&self.dns, &format!("{advanced}."), Validate::Yes).await {
             Ok(found) => {
                 let path = format!("/.well-known/openpgpkey/{domain}/{asked}");
-                let file = web.file(&advanced, &found.value.all, &path).await;
-                return published(file);
+                return match web.file(&advanced, &found.value.all, &path).await {
+                    Err(FetchError::Refused(why)) if self.has_wildcard(domain, &found.value.all).await => {
+                        Err(WkdError::ClosedWildcard(why))
+                    }
+                    file => published(file).map_err(WkdError::Temporary),
+                };
             }
             Err(Missing::NoDomain | Missing::NoData { .. }) => {}
-            Err(missing) => return secure_records(Err(missing)).map(|_| None),
+            Err(missing) => return Err(WkdError::Temporary(missing.to_string())),
         }
         let Ok(found) = dns::addresses(&self.dns, &format!("{domain}."), Validate::No).await else {
             return Ok(None);
@@ -123,6 +138,13 @@ impl Resolver {
         let path = format!("/.well-known/openpgpkey/{asked}");
         let file = web.file(domain.as_str(), &found.value.all, &path).await;
         Ok(published(file).unwrap_or_default())
+    }
+
+    /// Whether a random name below `domain` has all these `addresses`.
+    async fn has_wildcard(&self, domain: &DomainName, addresses: &[IpAddr]) -> bool {
+        let sibling = format!("{:016x}.{domain}.", rand::random::<u64>());
+        let found = dns::addresses(&self.dns, &sibling, Validate::Yes).await;
+        found.is_ok_and(|found| addresses.iter().all(|address| found.value.all.contains(address)))
     }
 }
 

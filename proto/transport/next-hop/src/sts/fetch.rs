@@ -13,7 +13,7 @@ use sealane_runtime::{
     https::{self, Route, Server},
     world,
 };
-use std::{net::IpAddr, time::Duration};
+use std::{io::ErrorKind, net::IpAddr, time::Duration};
 use tokio::time::timeout;
 
 /// Timeout for a whole fetch. RFC 8461 section 3.3 suggests a minute, but a delivery waits for it.
@@ -27,7 +27,10 @@ pub enum FetchError {
     /// The web server has no address that may be dialled.
     #[error("{0} has no address that is routable from here")]
     Address(String),
-    /// The connection or the HTTP exchange failed.
+    /// No server listens at its addresses.
+    #[error("{0}")]
+    Refused(String),
+    /// The connection or the HTTP exchange failed otherwise.
     #[error("{0}")]
     Connection(String),
     /// The TLS handshake failed, usually because the certificate is not valid for the host.
@@ -117,6 +120,9 @@ impl WebClient {
         let response = self.https.send(server, request, max_body).await;
         response.map_err(|error| match error {
             https::Error::NoAddress => FetchError::Address(host.to_owned()),
+            https::Error::Connect { address: Some(ip), cause } if cause.kind() == ErrorKind::ConnectionRefused => {
+                FetchError::Refused(format!("{host} [{ip}]: {cause}"))
+            }
             https::Error::Connect { address: Some(ip), cause } => {
                 FetchError::Connection(format!("{host} [{ip}]: {cause}"))
             }

@@ -50,7 +50,9 @@ async fn resolver() -> Resolver {
             RecordType::OPENPGPKEY | RecordType::SMIMEA if name.ends_with("open") => {
                 panic!("an unsigned zone is not asked")
             }
-            RecordType::A if matches!(name, "openpgpkey.new" | "new" | "old") => {
+            RecordType::A if name == "openpgpkey.other" => vec![ip("127.0.0.1")],
+            RecordType::A if name.ends_with(".other") => vec![ip("127.0.0.2")],
+            RecordType::A if matches!(name, "openpgpkey.new" | "new" | "old") || name.ends_with(".wild") => {
                 vec![ip("127.0.0.1")]
             }
             _ => vec![],
@@ -133,5 +135,18 @@ async fn a_web_key_directory_is_queried_by_the_advanced_or_direct_method() {
         assert_eq!(resolver.key_from_wkd(&web, &mailbox(asked)).await, key, "{asked}");
     }
     let down = resolver.key_from_wkd(&web, &mailbox("down@new.example")).await;
-    assert!(down.is_err_and(|why| why.contains("503")));
+    assert!(down.is_err_and(|why| why.to_string().contains("503")));
+}
+
+#[tokio::test]
+async fn a_closed_port_is_told_apart_only_behind_a_wildcard_with_the_same_address() {
+    let closed = tokio::net::TcpSocket::new_v4().unwrap();
+    closed.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let guard = AddressGuard { allow_private: true };
+    let web = WebClient::new(RootCertStore::empty(), guard, closed.local_addr().unwrap().port());
+    let resolver = resolver().await;
+    for (domain, expected) in [("wild", true), ("new", false), ("other", false)] {
+        let error = resolver.key_from_wkd(&web, &mailbox(&format!("bob@{domain}.example"))).await.unwrap_err();
+        assert_eq!(matches!(error, WkdError::ClosedWildcard(_)), expected, "{domain}: {error}");
+    }
 }
