@@ -9,6 +9,15 @@ use std::time::Duration;
 /// Timeout for each node. Mail waits meanwhile.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// What has become of an offered certificate.
+#[derive(Debug)]
+pub enum Offer {
+    /// The table has changed.
+    Stored,
+    /// The table has kept this entry for the address, if it has one.
+    Kept(Option<v1::LearntKey>),
+}
+
 /// A client for the `LearntKeys` service. It tries each node once.
 #[derive(Debug, Clone)]
 pub struct LearntKeyClient {
@@ -23,13 +32,14 @@ impl LearntKeyClient {
         Self { leader: AnyNode::new(members.clone()), others: AnyNode::new(members) }
     }
 
-    /// Offers a certificate, or reports that it is revoked. Returns whether that changed the table.
+    /// Offers a certificate, or reports that it is revoked.
     ///
     /// # Cancel safety
     /// A dropped call may have taken effect.
-    pub async fn learn(&self, key: &v1::LearntKey) -> anyhow::Result<bool> {
+    pub async fn learn(&self, key: &v1::LearntKey) -> anyhow::Result<Offer> {
         let call = |channel: NodeChannel| async move { Calls::new(channel).learn(key.clone()).await };
-        Ok(self.leader.ask(CALL_TIMEOUT, &call).await?.changed > 0)
+        let reply = self.leader.ask(CALL_TIMEOUT, &call).await?;
+        Ok(if reply.changed > 0 { Offer::Stored } else { Offer::Kept(reply.kept) })
     }
 
     /// Returns the entries for the domains and addresses of `wanted`. While group 0 has no leader, any

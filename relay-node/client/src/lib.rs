@@ -61,7 +61,7 @@ pub use any_node::AnyNode;
 pub use coordinator::{CoordinatorClient, GrantedQuotas};
 pub use deliver::{BodyStream, DeliverClient, FetchError, LeasedWork, Renewal};
 pub use health::HealthClient;
-pub use learnt_keys::LearntKeyClient;
+pub use learnt_keys::{LearntKeyClient, Offer};
 pub use members::{Dial, Members, NodeChannel, NodeInterceptor, mtls};
 pub use monitoring::MonitoringClient;
 pub use pickup::{PickupClient, PickupError};

@@ -169,9 +169,10 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         } else {
             Opened::Unchanged(message, None)
         };
+        let mut learnt = String::new();
         if let Some(rule) = learning {
             let (Opened::Unchanged(message, _) | Opened::Decrypted(message, _)) = &opened;
-            Box::pin(self.protector.learn(policy, rule, message)).await;
+            learnt = Box::pin(self.protector.learn(policy, rule, message)).await;
         }
         let (message, decryption, is_decrypted) = match opened {
             Opened::Unchanged(message, record) => (message, record, false),
@@ -187,7 +188,10 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             None => Protected { bytes: message, is_rewritten: false, handling: Vec::new() },
         };
         handling.resize(lease.envelope.recipients.len(), v1::Handling::default());
-        handling.iter_mut().for_each(|record| record.decryption = decryption.clone().map(Box::new));
+        for record in &mut handling {
+            record.decryption = decryption.clone().map(Box::new);
+            record.learning.clone_from(&learnt);
+        }
         let mut prepared = Prepared::verify(&self.protector, policy, lease, Some(&bytes), handling)?;
         if is_rewritten || is_decrypted {
             let made = blocking::in_place(|| self.rewritten(lease, bytes, reservation))?;

@@ -3,7 +3,7 @@
 use super::{learning::LearntKeys, revocation_lists::RevocationLists};
 use crate::{
     memory::cache,
-    resolve::{PublishedKeys, Resolver, sts::WebClient},
+    resolve::{PublishedKeys, Resolver, WkdError, sts::WebClient},
 };
 use futures_util::{StreamExt, stream};
 use moka::sync::Cache;
@@ -214,7 +214,11 @@ impl KeyFinder {
         {
             return answer.clone();
         }
-        let answer = Self::ask(resolver, web, mailbox).await.map(Arc::new);
+        let had_key = matches!(&*known, Some((_, Ok(found))) if !found.is_empty());
+        let answer = self.ask(resolver, web, mailbox, had_key).await.map(Arc::new);
+        if let Some(learnt) = self.learnt.as_ref().filter(|_| answer.as_ref().is_ok_and(|found| !found.is_empty())) {
+            learnt.note_published(mailbox).await;
+        }
         let ttl = match &answer {
             Ok(found) if !found.is_empty() => POSITIVE_TTL,
             Ok(_) => NEGATIVE_TTL,
@@ -227,14 +231,29 @@ impl KeyFinder {
         answer
     }
 
-    async fn ask(resolver: &Resolver, web: &WebClient, mailbox: &Mailbox) -> Result<Found, String> {
+    async fn ask(
+        &self,
+        resolver: &Resolver,
+        web: &WebClient,
+        mailbox: &Mailbox,
+        had_key: bool,
+    ) -> Result<Found, String> {
         let published = resolver.keys_in_dns(mailbox).await?;
         // Parsing a key verifies its signatures, which is too slow for an async worker.
         let found = blocking::in_place(|| Found::in_dns(mailbox, published));
         if !found.is_empty() {
             return Ok(found);
         }
-        let key = resolver.key_from_wkd(web, mailbox).await?;
+        let key = match (resolver.key_from_wkd(web, mailbox).await, &self.learnt) {
+            (Ok(key), _) => key,
+            // Whoever can reset connections must not be able to hide a key that was there.
+            (Err(WkdError::ClosedWildcard(_)), Some(learnt))
+                if !had_key && matches!(learnt.has_published(mailbox).await, Ok(false)) =>
+            {
+                None
+            }
+            (Err(failure), _) => return Err(failure.to_string()),
+        };
         Ok(blocking::in_place(|| Found::on_web(mailbox, key)))
     }
 }

@@ -8,13 +8,16 @@ use super::{
     revocation_lists::{RevocationLists, Standing},
 };
 use futures_util::future::join_all;
-use sealane_client::LearntKeyClient;
-use sealane_content::{CertifiedPartner, Trust, certificate_fingerprint};
-use sealane_policy::{PolicySnapshot, ProtectionRule};
+use sealane_client::{LearntKeyClient, Offer};
+use sealane_content::{CertifiedPartner, NotLearnt, Trust, certificate_fingerprint};
+use sealane_policy::{PolicySnapshot, ProtectionRule, user_key_name};
 use sealane_runtime::{blocking, world};
-use sealane_types::Mailbox;
+use sealane_types::{Mailbox, sanitize};
 use sealane_wire::v1::{self, learnt_key::State};
 use std::collections::HashMap;
+
+/// Maximum length of the record of what a message has taught, in bytes.
+const MAX_RECORD_BYTES: usize = 300;
 
 /// The table in the control plane, and the CRLs for its certificates.
 #[derive(Debug)]
@@ -27,7 +30,49 @@ fn entry(domain: &str, address: String) -> v1::LearntKey {
     v1::LearntKey { domain: domain.to_owned(), address, ..Default::default() }
 }
 
+fn published(mailbox: &Mailbox) -> v1::LearntKey {
+    entry(v1::LearntKey::PUBLISHED, user_key_name(&mailbox.to_string()).unwrap_or_default())
+}
+
 impl LearntKeys {
+    /// Whether any relay has ever found a key of `mailbox` in DNS or WKD. `sealane keys remove` ends that.
+    pub(super) async fn has_published(&self, mailbox: &Mailbox) -> anyhow::Result<bool> {
+        let found = self.table.find(&[published(mailbox)]).await?;
+        Ok(found.iter().any(|entry| entry.state() == State::Usable))
+    }
+
+    /// Records that `mailbox` has published a key. After a failure, the next look-up tries again.
+    pub(super) async fn note_published(&self, mailbox: &Mailbox) {
+        if matches!(self.has_published(mailbox).await, Ok(false)) {
+            let new = v1::LearntKey { not_before_ms: world::now_ms(), not_after_ms: u64::MAX, ..published(mailbox) };
+            if let Err(error) = self.table.learn(&new).await {
+                tracing::warn!(%mailbox, %error, "that a recipient has published a key is not recorded yet");
+            }
+        }
+    }
+
+    /// Offers a certificate to the table, and describes the result.
+    async fn store(&self, key: &v1::LearntKey) -> Result<&'static str, NotLearnt> {
+        let failed = |error: anyhow::Error| {
+            tracing::warn!(address = key.address, %error, "a certificate is not learnt");
+            NotLearnt::Because("the cluster could not store it".to_owned())
+        };
+        let why = match self.table.learn(key).await.map_err(failed)? {
+            Offer::Stored => {
+                tracing::info!(domain = key.domain, address = key.address, "certificate learnt");
+                return Ok("learnt");
+            }
+            Offer::Kept(Some(old)) => match (old.state(), old.fingerprint == key.fingerprint) {
+                (State::Usable, true) => return Ok("known already"),
+                (State::Usable, false) => "a certificate that is at least as new is known",
+                (State::Revoked, _) => "it is no newer than one that its issuer has revoked",
+                (State::Blocked, _) => "it is no newer than one that sealane keys remove has blocked",
+            },
+            Offer::Kept(None) => "the table has no room for it",
+        };
+        Err(NotLearnt::Because(why.to_owned()))
+    }
+
     /// Judges a stored certificate.
     async fn judge(&self, stored: &v1::LearntKey, trust: &Trust, settings: &v1::Learning, may_wait: bool) -> Learnt {
         let chain: Vec<&[u8]> = stored.chain.iter().map(|der| &der[..]).collect();
@@ -41,6 +86,7 @@ impl LearntKeys {
         match self.lists.standing(&partner, settings, may_wait).await {
             Standing::Good => Learnt::Usable(certificate),
             Standing::Unknown(why) => Learnt::Unchecked(certificate, why),
+            Standing::OnHold => Learnt::Invalid,
             Standing::Revoked => {
                 // Other relays, and this one after a restart, could be given an older list.
                 let revoked = v1::LearntKey { state: State::Revoked.into(), chain: Vec::new(), ..stored.clone() };
@@ -58,26 +104,38 @@ impl LearntKeys {
 }
 
 impl Protector {
-    /// Learns the certificate of the author of an incoming `message`, if `rule` allows that. A failure delays no mail:
-    /// the partner's next message brings the certificate again.
-    pub(crate) async fn learn(&self, policy: &PolicySnapshot, rule: &ProtectionRule, message: &[u8]) {
-        let (Ok(keys), Some(service)) = (self.keys(policy, rule), &self.finder.learnt) else {
-            return;
-        };
-        let Some((trust, settings)) = keys.learning() else {
-            return;
+    /// Learns the certificate of the author of an incoming `message`, if `rule` allows that. Returns the text for its
+    /// record, which is empty if it is not signed. A failure delays no mail: the partner's next message brings the
+    /// certificate again.
+    pub(crate) async fn learn(&self, policy: &PolicySnapshot, rule: &ProtectionRule, message: &[u8]) -> String {
+        match self.try_to_learn(policy, rule, message).await {
+            Ok(result) => result.to_owned(),
+            Err(NotLearnt::Unsigned) => String::new(),
+            Err(NotLearnt::Because(why)) => sanitize(format!("not learnt: {why}").as_bytes(), MAX_RECORD_BYTES),
+        }
+    }
+
+    async fn try_to_learn(
+        &self,
+        policy: &PolicySnapshot,
+        rule: &ProtectionRule,
+        message: &[u8],
+    ) -> Result<&'static str, NotLearnt> {
+        let because = |why: &str| NotLearnt::Because(why.to_owned());
+        let keys =
+            self.keys(policy, rule).map_err(|_| because("the keys of the Protection document cannot be read"))?;
+        let (Some((trust, settings)), Some(service)) = (keys.learning(), &self.finder.learnt) else {
+            return Ok("");
         };
         let permit = self.permit(message.len()).await;
-        let found = blocking::in_place(|| sealane_content::learn(message, trust, world::now_ms() / 1000));
+        let (author, partner) = blocking::in_place(|| sealane_content::learn(message, trust, world::now_ms() / 1000))?;
         drop(permit);
-        let Some((author, partner)) = found else {
-            return;
-        };
-        let Some(author) = Mailbox::parse(&author).ok().filter(|author| policy.is_outsider(author)) else {
-            return;
-        };
+        let author = Mailbox::parse(&author).map_err(|_| because("the From address is not valid in SMTP"))?;
+        if !policy.is_outsider(&author) {
+            return Err(because("the author is in one of our domains"));
+        }
         if service.lists.standing(&partner, settings, false).await == Standing::Revoked {
-            return;
+            return Err(because("its issuer has revoked it"));
         }
         let ms = |seconds: i64| u64::try_from(seconds).unwrap_or(0).saturating_mul(1000);
         let key = v1::LearntKey {
@@ -87,13 +145,7 @@ impl Protector {
             not_after_ms: ms(partner.validity().1),
             ..entry(&rule.document().name, policy.domains().canonical(&author).text())
         };
-        match service.table.learn(&key).await {
-            Ok(true) => tracing::info!(domain = key.domain, address = key.address, "certificate learnt"),
-            Ok(false) => {}
-            Err(error) => {
-                tracing::warn!(address = key.address, %error, "a certificate is not learnt")
-            }
-        }
+        service.store(&key).await
     }
 
     /// Gives the recipients that `lookup` covers their learnt certificates, unless the policy has a key for them.

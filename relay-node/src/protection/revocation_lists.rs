@@ -1,7 +1,7 @@
 //! The CRLs of the issuers of learnt certificates. Each relay fetches them in the background, and keeps them in memory.
 use crate::resolve::{Resolver, sts::WebClient};
 use moka::{policy::EvictionPolicy, sync::Cache};
-use sealane_content::{CertifiedPartner, CrlSource, FetchedCrl};
+use sealane_content::{CertifiedPartner, CrlSource, FetchedCrl, Listing};
 use sealane_runtime::{blocking, world};
 use sealane_types::sanitize;
 use sealane_wire::v1::Learning;
@@ -30,6 +30,8 @@ const MAX_FAILURE_BYTES: usize = 300;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Standing {
     Good,
+    /// It is suspended, which a later list may lift.
+    OnHold,
     Revoked,
     /// There is no current list, for this reason.
     Unknown(String),
@@ -72,12 +74,13 @@ impl State {
 
     fn standing(&self, partner: &CertifiedPartner, settings: &Learning, now: i64) -> Standing {
         let grace = i64::try_from(settings.grace_ms / 1000).unwrap_or(i64::MAX);
-        let what = match self.list.as_ref().map(|list| (list.revokes(partner), list.expires_at())) {
-            Some((Some(true), _)) => return Standing::Revoked,
-            Some((Some(false), expires_at)) if now <= expires_at.saturating_add(grace) => {
+        let what = match self.list.as_ref().map(|list| (list.lists(partner), list.expires_at())) {
+            Some((Some(Listing::Revoked), _)) => return Standing::Revoked,
+            Some((Some(Listing::OnHold), _)) => return Standing::OnHold,
+            Some((Some(Listing::Good), expires_at)) if now <= expires_at.saturating_add(grace) => {
                 return Standing::Good;
             }
-            Some((Some(false), _)) => "has expired",
+            Some((Some(Listing::Good), _)) => "has expired",
             Some((None, _)) => "is about other certificates",
             None => "has not been fetched",
         };

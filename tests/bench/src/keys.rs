@@ -71,7 +71,7 @@ pub(crate) async fn install(bed: &Testbed, users: usize, learnt: usize) -> Resul
         let chain = vec![authority.issue(&address, users + n)?.der().to_vec().into()];
         let entry =
             LearntKey { domain: DOMAIN.to_owned(), address, chain, not_after_ms: u64::MAX, ..Default::default() };
-        ensure!(table.learn(&entry).await?, "{} is not learnt", entry.address);
+        ensure!(matches!(table.learn(&entry).await?, sealane_client::Offer::Stored), "{} is not learnt", entry.address);
         Ok(())
     };
     stream::iter(0..learnt).map(learn).buffer_unordered(CONCURRENT_CALLS).try_collect::<()>().await?;

@@ -18,7 +18,7 @@ fn learnt(object: &[u8]) -> Option<CertifiedPartner> {
         "From: pat@lab.example\r\nContent-Type: application/pkcs7-mime\r\nContent-Transfer-Encoding: base64\r\n\r\n{}",
         BASE64_MIME.encode(object)
     );
-    Some(learn(message.as_bytes(), &TRUST, NOW)?.1)
+    Some(learn(message.as_bytes(), &TRUST, NOW).ok()?.1)
 }
 
 /// No change to a signed message yields another certificate.
@@ -31,6 +31,6 @@ pub(crate) fn signature(input: &[u8]) {
 /// No change to a list takes the certificate off it.
 pub(crate) fn list(input: &[u8]) {
     if let Ok(list) = PARTNER.crl_source().unwrap().read(input) {
-        assert_eq!(list.revokes(&PARTNER), Some(true));
+        assert_eq!(list.lists(&PARTNER), Some(sealane_content::Listing::Revoked));
     }
 }

@@ -63,11 +63,15 @@ impl LearntKeys for LearntKeysRpc {
         let meta = self.replica(true)?;
         let now_ms = self.proposer.groups.clock().wall_ms();
         // Most signed mail brings a certificate that is known.
-        let changed = match meta.read(|tables| learnt_keys::learning(tables, &new, now_ms))? {
-            Some(_) => self.change(Change::Learn(new), String::new()).await?,
-            None => 0,
-        };
-        Ok(Response::new(v1::LearntKeysChanged { changed }))
+        if meta.read(|tables| learnt_keys::learning(tables, &new, now_ms))?.is_some() {
+            let changed = self.change(Change::Learn(new.clone()), String::new()).await?;
+            if changed > 0 {
+                return Ok(Response::new(v1::LearntKeysChanged { changed, kept: None }));
+            }
+        }
+        let kept = meta.read(|tables| learnt_keys::entry(tables, &new))?;
+        let kept = kept.map(|entry| LearntKey { chain: Vec::new(), ..entry });
+        Ok(Response::new(v1::LearntKeysChanged { changed: 0, kept }))
     }
 
     async fn use_learnt_keys(&self, request: Request<v1::UseLearntKeysRequest>) -> Reply<v1::LearntKeyPage> {
@@ -127,6 +131,6 @@ impl LearntKeys for LearntKeysRpc {
         let mut block = request.into_inner();
         block.address = canonical(&block.address)?;
         let changed = self.change(Change::Block(block), actor).await?;
-        Ok(Response::new(v1::LearntKeysChanged { changed }))
+        Ok(Response::new(v1::LearntKeysChanged { changed, kept: None }))
     }
 }

@@ -22,11 +22,11 @@ pub(crate) fn of_reply(reply: Option<&mut v1::Reply>) -> impl Iterator<Item = &m
     reply.flat_map(|reply| {
         let steps = reply.letter.iter_mut().flat_map(|letter| &mut letter.steps);
         let quoted = steps.filter_map(|step| Some(&mut step.reply.as_mut()?.text));
-        let decryption = reply.handling.iter_mut().flat_map(|h| &mut h.decryption);
-        [&mut reply.text, &mut reply.quarantine]
-            .into_iter()
-            .chain(quoted)
-            .chain(decryption.flat_map(|decryption| of_decryption(decryption)))
+        let of_handling = reply.handling.iter_mut().flat_map(|handling| {
+            let decryption = handling.decryption.iter_mut().flat_map(|decryption| of_decryption(decryption));
+            decryption.chain([&mut handling.learning])
+        });
+        [&mut reply.text, &mut reply.quarantine].into_iter().chain(quoted).chain(of_handling)
     })
 }
 

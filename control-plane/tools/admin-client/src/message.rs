@@ -130,8 +130,11 @@ pub fn handling_facts(reply: Option<&v1::Reply>) -> Vec<(&'static str, String)> 
         "arc" => "ARC",
         other => other,
     };
-    let lines = reply.and_then(|reply| reply.handling.as_deref()).map(v1::Handling::lines);
-    lines.into_iter().flatten().map(|(name, text)| (label(name), text)).collect()
+    let Some(handling) = reply.and_then(|reply| reply.handling.as_deref()) else {
+        return Vec::new();
+    };
+    let learning = (!handling.learning.is_empty()).then(|| ("Author's certificate", handling.learning.clone()));
+    handling.lines().into_iter().map(|(name, text)| (label(name), text)).chain(learning).collect()
 }
 
 /// Describes the TLS of an attempt. A relay that recorded no handling adds the protection that it applied.

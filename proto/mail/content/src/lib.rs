@@ -65,10 +65,11 @@ pub use mime::quoted_printable::decode as decode_quoted_printable;
 pub use openpgp::{OpenpgpKey, RecipientKey};
 pub use protect::{
     Author, CertifiedPartner, CrlSource, DOMAIN_AUTHORITIES, DecryptionKey, FetchedCrl, Format, Identities, Identity,
-    ImportedKey, KeyId, Keyring, NotDecrypted, Pkcs12Error, ProtectError, Recipients, SigningCertificate, SigningKey,
-    author, certificate_fingerprint, certified_addresses, certified_keys, ciphertext, decrypt, encrypt,
+    ImportedKey, KeyId, Keyring, NotDecrypted, NotLearnt, Pkcs12Error, ProtectError, Recipients, SigningCertificate,
+    SigningKey, author, certificate_fingerprint, certified_addresses, certified_keys, ciphertext, decrypt, encrypt,
     encrypt_openpgp, learn, read_pkcs12, recipient_keys, sign, sign_openpgp, try_decrypt,
 };
+pub use revocations::Listing;
 pub use saved::as_sent;
 pub use trust::{SignerRule, Trust, TrustError};
 

@@ -23,7 +23,7 @@ pub use format::Format;
 pub use identities::{DOMAIN_AUTHORITIES, Identities, Identity, certified_addresses};
 pub use key_ids::{KeyId, certified_keys, recipient_keys};
 pub use keyring::Keyring;
-pub use learnt::{CertifiedPartner, CrlSource, FetchedCrl, learn};
+pub use learnt::{CertifiedPartner, CrlSource, FetchedCrl, NotLearnt, learn};
 pub use not_decrypted::NotDecrypted;
 pub use openpgp::{encrypt_openpgp, sign_openpgp};
 pub use pkcs12::{ImportedKey, Pkcs12Error, read_pkcs12};

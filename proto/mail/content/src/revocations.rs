@@ -9,12 +9,30 @@ use crate::{
     trust::TrustError,
 };
 use rustls_pki_types::{CertificateRevocationListDer, pem::PemObject};
-use std::{cmp::Reverse, collections::BTreeSet, sync::Arc};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 use x509_parser::{
-    extensions::X509Extension, prelude::FromDer, revocation_list::CertificateRevocationList, x509::X509Version,
+    extensions::X509Extension,
+    prelude::FromDer,
+    revocation_list::CertificateRevocationList,
+    x509::{ReasonCode, X509Version},
 };
 
 const DAMAGED: &str = "it is damaged: get it from its issuer again";
+
+/// What a CRL says of a certificate that it covers (RFC 5280 section 5.3.1).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Listing {
+    /// It is not on the list.
+    Good,
+    /// It is suspended, and a later list may lift that.
+    OnHold,
+    /// It is revoked for good.
+    Revoked,
+}
 
 /// One CRL. Clones share the large fields.
 #[derive(Debug, Clone)]
@@ -24,7 +42,7 @@ pub(crate) struct Crl {
     /// Identifies the issuer's key, of which a CA has several during a rollover.
     key_id: Option<Vec<u8>>,
     scope: Scope,
-    serials: Arc<BTreeSet<Vec<u8>>>,
+    serials: Arc<BTreeMap<Vec<u8>, Listing>>,
     /// Seconds since 1970.
     pub(crate) this_update: i64,
     /// Seconds since 1970.
@@ -80,7 +98,7 @@ pub(crate) fn status<'a>(lists: &'a [Crl], certificate: &Certificate, above: &[&
     let mut covering = None;
     let mut of_other_key = None;
     for list in lists.iter().filter(|l| l.issuer == certificate.issuer) {
-        let is_listed = list.serials.contains(&certificate.serial);
+        let is_listed = list.serials.contains_key(&certificate.serial);
         if !is_listed && !list.scope.covers(certificate) {
             continue;
         }
@@ -124,12 +142,21 @@ impl Crl {
                 _ => {}
             }
         }
-        let mut serials = BTreeSet::new();
+        let mut serials = BTreeMap::new();
         for entry in parsed.iter_revoked_certificates() {
             for extension in entry.extensions() {
                 identify_extension(extension)?;
             }
-            serials.insert(entry.raw_serial().to_vec());
+            let listing = match entry.reason_code() {
+                // Only a delta CRL may have this reason, with which a hold ends. OpenSSL honours it in any.
+                Some((_, ReasonCode::RemoveFromCRL)) => continue,
+                Some((_, ReasonCode::CertificateHold)) => Listing::OnHold,
+                _ => Listing::Revoked,
+            };
+            let known = serials.entry(entry.raw_serial().to_vec()).or_insert(listing);
+            if listing == Listing::Revoked {
+                *known = listing;
+            }
         }
         Ok(Self {
             der: der.into(),
@@ -150,10 +177,10 @@ impl Crl {
         signature::verify(&self.der, &issuer.public_key_info)
     }
 
-    /// Whether the list has this certificate of its issuer, or `None` if the list is about others.
-    pub(crate) fn lists(&self, certificate: &Certificate) -> Option<bool> {
-        let is_listed = self.serials.contains(&certificate.serial);
-        (self.issuer == certificate.issuer && (is_listed || self.scope.covers(certificate))).then_some(is_listed)
+    /// Looks up a certificate of its issuer. Returns `None` if the list is about others.
+    pub(crate) fn lists(&self, certificate: &Certificate) -> Option<Listing> {
+        let listed = self.serials.get(&certificate.serial).copied();
+        listed.or(self.scope.covers(certificate).then_some(Listing::Good)).filter(|_| self.issuer == certificate.issuer)
     }
 
     /// Describes the list by its date, and says if it is expired at `now` (seconds since 1970).

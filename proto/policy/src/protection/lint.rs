@@ -13,6 +13,12 @@ pub(crate) fn hints(document: &v1::ProtectionDocument, policy: &PolicySnapshot) 
     let is_asked = actions.any(|action| matches!(action, Action::Encrypt(_)));
     let whole = policy.protections().of(&domain).map_or(document, |rule| rule.document());
     let mut out = Vec::from_iter(lacking(whole, is_asked).err().map(|why| why.to_string()));
+    if document.aes_gcm.iter().any(|pattern| pattern == "*") {
+        out.push(
+            "algorithms.aesGcm: Thunderbird cannot read such mail: name only the partners whose programs can"
+                .to_owned(),
+        );
+    }
     // A file without any Domain is only a part of the policy.
     if policy.domains().home().is_some() && !policy.domains().serves(&domain) {
         if document.answers.is_some() {

@@ -139,6 +139,7 @@ fn a_document_that_does_nothing_is_refused_or_warned_of() {
         ("kind: Protection\nname: law.example\n", "sign: is missing"),
         ("kind: Protection\nname: law.example\ndecrypt: true\nencrypt: {require: '*'}\n", "decrypt: needs"),
         ("kind: Protection\nname: law.example\nencrypt: {require: '*', lookUp: false}\n", "encrypt.lookUp: "),
+        ("kind: Protection\nname: law.example\nencrypt: {require: '*'}\nalgorithms: {aesGcm: '*'}\n", "Thunderbird"),
         (&LAW.replace("PRIVATE KEY", "KEY"), "sign.smime.key: is no private key"),
         (
             &LAW.replace("  certificates: '-----BEGIN CERTIFICATE-----'", "  certificates: 'x'"),

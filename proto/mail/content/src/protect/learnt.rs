@@ -4,17 +4,18 @@
 //! the one that the signed attributes name, and either needs a path of its own to a trusted root.
 use super::{DOMAIN_AUTHORITIES, certificate_fingerprint, is_for_encryption};
 use crate::{
-    Signed, Trust, address, ber,
+    ContentFormat, Signature, Signed, Trust, address, ber,
     certificate::{self, Certificate, signature},
-    check::smime_signature,
+    check::{check, smime_signature},
     cms::{self, Cms},
     mime::Entity,
-    revocations::Crl,
+    revocations::{Crl, Listing},
     smime::{Context, check_signer},
 };
 use rustls_pki_types::{CertificateRevocationListDer, pem::PemObject};
 use sealane_mutants::mutant;
 use std::sync::Arc;
+use x509_parser::prelude::{FromDer, X509Certificate};
 
 /// The maximum size of a certificate with those of its issuers below the root, in bytes.
 const MAX_CHAIN_BYTES: usize = 16 << 10;
@@ -31,42 +32,100 @@ pub struct CertifiedPartner {
     path: Vec<Certificate>,
 }
 
+/// Why a message teaches no certificate.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum NotLearnt {
+    /// It has no signature.
+    Unsigned,
+    /// It has one. The text says what is wrong, and may quote the message.
+    Because(String),
+}
+
+fn because(why: impl Into<String>) -> NotLearnt {
+    NotLearnt::Because(why.into())
+}
+
 /// Returns the From address of a message, and the certificate to which answers are to be encrypted, if
 /// that author has signed the whole body. `now` is in seconds since 1970.
-pub fn learn(message: &[u8], trust: &Trust, now: u64) -> Option<(String, CertifiedPartner)> {
-    let (object, detached) = smime_signature(message)?;
-    let author = address::sender(&Entity::parse(message)).ok()?;
+pub fn learn(message: &[u8], trust: &Trust, now: u64) -> Result<(String, CertifiedPartner), NotLearnt> {
+    let other = || without_whole_signature(message, trust, now);
+    let (object, detached) = smime_signature(message).ok_or_else(other)?;
     let Ok(Cms::Signed(data)) = cms::parse(&object) else {
-        return None;
+        return Err(other());
     };
-    let content = detached.xor(data.content.as_deref())?;
+    let author = address::sender(&Entity::parse(message)).map_err(because)?;
+    let content = detached.xor(data.content.as_deref()).ok_or_else(other)?;
     let context = Context { trust, sender: Ok(&author), now };
-    let signer =
-        data.signers.iter().find(|signer| check_signer(&data, signer, content, context).result == Signed::Pass)?;
+    let mut fault = None;
+    let signer = data.signers.iter().find(|signer| {
+        let Signature { result, reason, .. } = check_signer(&data, signer, content, context);
+        fault.get_or_insert_with(|| match signer.certificate(&data.certificates).and_then(issuer_of) {
+            // Outlook on the web sends no intermediate CA.
+            Some(issuer) if result == Signed::Neutral => format!("{reason}: add {issuer} to encrypt.learn.rootsPem"),
+            _ => reason,
+        });
+        result == Signed::Pass
+    });
+    let signer = signer.ok_or_else(|| because(fault.unwrap_or_else(|| "the signature has no signer".to_owned())))?;
     let certificate = match signer.encryption_certificate(&data.certificates) {
         _ if mutant!(LearnsAnyCertificate) => {
             let is_valid = |der: &&[u8]| CertifiedPartner::new(&author, der, &data.certificates, trust, now).is_some();
-            data.certificates.iter().copied().find(is_valid)?
+            data.certificates.iter().copied().find(is_valid)
         }
-        Some(named) => named?,
-        None => signer.certificate(&data.certificates)?,
+        Some(named) => named,
+        None => signer.certificate(&data.certificates),
     };
-    let partner = CertifiedPartner::new(&author, certificate, &data.certificates, trust, now)?;
-    let is_checkable = partner.path[0].extensions.distribution_points.is_empty() || partner.crl_source().is_some();
-    let is_small = partner.chain().map(<[u8]>::len).sum::<usize>() <= MAX_CHAIN_BYTES;
-    (is_checkable && is_small).then_some((author, partner))
+    let certificate = certificate.ok_or_else(|| because("the certificate for encryption is not in the message"))?;
+    let partner = CertifiedPartner::validate(&author, certificate, &data.certificates, trust, now).map_err(because)?;
+    if !partner.path[0].extensions.distribution_points.is_empty() && partner.crl_source().is_none() {
+        return Err(because("the certificate names no HTTP address for its CRL"));
+    }
+    if partner.chain().map(<[u8]>::len).sum::<usize>() > MAX_CHAIN_BYTES {
+        return Err(because("the certificate and its intermediate CAs are larger than 16 KiB"));
+    }
+    Ok((author, partner))
+}
+
+/// Explains a message whose body is not one S/MIME signature that can be read.
+fn without_whole_signature(message: &[u8], trust: &Trust, now: u64) -> NotLearnt {
+    match check(message, trust, now).into_iter().find(|finding| finding.signed != Signed::None) {
+        None => NotLearnt::Unsigned,
+        Some(finding) if finding.kind != ContentFormat::Smime => because("only S/MIME certificates are learnt"),
+        Some(finding) => because(finding.reason),
+    }
+}
+
+fn issuer_of(certificate: &[u8]) -> Option<String> {
+    let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
+    Some(format!("{:?}", parsed.issuer().to_string()))
 }
 
 impl CertifiedPartner {
     /// Validates the `certificate` of `address` at `now`. Its `issuers` may be in any order.
     pub fn new(address: &str, certificate: &[u8], issuers: &[&[u8]], trust: &Trust, now: u64) -> Option<Self> {
-        let local_part = address.rsplit_once('@')?.0;
-        let is_of_domain =
-            local_part == "*" || DOMAIN_AUTHORITIES.iter().any(|name| name.eq_ignore_ascii_case(local_part));
-        let path = certificate::valid_path(certificate, issuers, trust, now)?;
-        let own = path.first()?;
-        let has_address = own.addresses.iter().any(|known| address::is_same(known, address));
-        (has_address && !is_of_domain && is_for_encryption(own)).then_some(Self { path })
+        Self::validate(address, certificate, issuers, trust, now).ok()
+    }
+
+    fn validate(
+        address: &str,
+        certificate: &[u8],
+        issuers: &[&[u8]],
+        trust: &Trust,
+        now: u64,
+    ) -> Result<Self, &'static str> {
+        let local_part = address.rsplit_once('@').ok_or("the From address has no domain")?.0;
+        if local_part == "*" || DOMAIN_AUTHORITIES.iter().any(|name| name.eq_ignore_ascii_case(local_part)) {
+            return Err("the address stands for a whole domain");
+        }
+        let path = certificate::valid_path(certificate, issuers, trust, now).unwrap_or_default();
+        let own = path.first().ok_or("the certificate for encryption has no valid path to encrypt.learn.rootsPem")?;
+        if !own.addresses.iter().any(|known| address::is_same(known, address)) {
+            return Err("the certificate for encryption lacks the From address");
+        }
+        if !is_for_encryption(own) {
+            return Err("the certificate does not allow encryption, and the signature names no other");
+        }
+        Ok(Self { path })
     }
 
     /// Returns the certificate in DER.
@@ -149,8 +208,8 @@ impl FetchedCrl {
         self.0.der.len()
     }
 
-    /// Whether the partner's certificate is revoked, or `None` if the list is about other certificates.
-    pub fn revokes(&self, partner: &CertifiedPartner) -> Option<bool> {
+    /// Looks the partner's certificate up. Returns `None` if the list is about other certificates.
+    pub fn lists(&self, partner: &CertifiedPartner) -> Option<Listing> {
         self.0.lists(&partner.path[0])
     }
 }

@@ -1,6 +1,6 @@
 //! Which certificate is learnt from a signature, and which of a recipient's certificates is chosen.
 use super::{now, openssl::Openssl};
-use crate::{CertifiedPartner, Format, Recipients, SigningKey, Trust, as_sent, expiring, learn};
+use crate::{CertifiedPartner, Format, Listing, NotLearnt, Recipients, SigningKey, Trust, as_sent, expiring, learn};
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 
 const TEXT: &str = "Content-Type: text/plain\n\nDear clinic\n";
@@ -27,7 +27,7 @@ impl Openssl {
 
     fn learnt(&self, message: &[u8]) -> Option<CertifiedPartner> {
         let trust = Trust::default().with_roots(&self.read("root.pem")).unwrap();
-        Some(learn(message, &trust, now())?.1)
+        Some(learn(message, &trust, now()).ok()?.1)
     }
 }
 
@@ -97,6 +97,39 @@ fn the_certificate_that_a_signature_names_needs_the_address_and_a_path_of_its_ow
     }
 }
 
+/// By the defaults of `Set-SmimeConfig`, Outlook on the web signs with SHA-1 and sends no intermediate CA.
+#[test]
+fn a_signed_message_that_teaches_nothing_says_why() {
+    let ours = Openssl::new();
+    ours.partner("pat-sign", SIGNS);
+    ours.issue("issuing", "new", "root", "basicConstraints = critical,CA:true\nkeyUsage = keyCertSign,cRLSign", "");
+    ours.partner("pat", BOTH);
+    ours.issue("pat-web", "pat", "issuing", &format!("{BOTH}\nsubjectAltName = email:pat@lab.example"), "");
+    let taught = |message: &[u8], root: &str| {
+        learn(message, &Trust::default().with_roots(&ours.read(root)).unwrap(), now()).map(drop)
+    };
+    let whole = String::from_utf8(ours.signed("pat", "pat", "")).unwrap();
+    let with_footer = format!(
+        "From: pat@lab.example\r\nContent-Type: multipart/mixed; boundary=x\r\n\r\n--x\r\n{whole}\r\n--x\r\n\r\n\
+         footer\r\n--x--\r\n"
+    );
+    for (message, expected) in [
+        (ours.signed("pat", "pat", "-md sha1"), "SHA-1"),
+        (ours.signed("pat", "pat-web", ""), "CN=issuing\" to encrypt.learn.rootsPem"),
+        (ours.signed("pat", "pat-sign", ""), "does not allow encryption"),
+        (ours.signed("eve", "pat", ""), "the signer is not eve@lab.example"),
+        (ours.signed("pat", "pat", "-nocerts"), "certificate is missing"),
+        (whole.replace("Dear", "Deer").into_bytes(), "the content was changed"),
+        (with_footer.into_bytes(), "only a part"),
+    ] {
+        let found = taught(&message, "root.pem");
+        assert!(matches!(&found, Err(NotLearnt::Because(why)) if why.contains(expected)), "{expected}: {found:?}");
+    }
+    assert_eq!(taught(&ours.signed("pat", "pat-web", ""), "issuing.pem"), Ok(()));
+    assert_eq!(taught(b"From: pat@lab.example\r\n\r\nHello\r\n", "root.pem"), Err(NotLearnt::Unsigned));
+    assert_eq!(taught(&ours.cms(TEXT, "-encrypt pat.pem"), "root.pem"), Err(NotLearnt::Unsigned));
+}
+
 #[test]
 fn only_a_list_that_the_issuer_has_signed_is_read() {
     let ours = Openssl::new();
@@ -114,8 +147,18 @@ fn only_a_list_that_the_issuer_has_signed_is_read() {
         let pem = ours.list(30, revoked);
         ours.run("crl -in list.pem -outform DER -out list.der");
         for file in [pem, ours.read("list.der")] {
-            assert_eq!(source.read(&file).unwrap().revokes(&partner), Some(revoked.is_some()));
+            assert_eq!(
+                source.read(&file).unwrap().lists(&partner),
+                Some(revoked.map_or(Listing::Good, |_| Listing::Revoked))
+            );
         }
+    }
+    for (reason, expected) in [("certificateHold", Listing::OnHold), ("keyCompromise", Listing::Revoked)] {
+        ours.list(30, None);
+        let ca = "ca -config ca -cert root.pem -keyfile root.key";
+        ours.run(&format!("{ca} -revoke pat.pem -crl_reason {reason}"));
+        ours.run(&format!("{ca} -gencrl -crldays 30 -out list.pem"));
+        assert_eq!(source.read(&ours.read("list.pem")).unwrap().lists(&partner), Some(expected));
     }
     assert!(source.read(&foreign.list(30, None)).is_err() && source.read(b"<html>").is_err());
 }

@@ -70,6 +70,9 @@ pub(super) fn to_json(h: &v1::Handling) -> Value {
             "text": h.arc_text(),
         });
     }
+    if !h.learning.is_empty() {
+        value["learning"] = json!(h.learning);
+    }
     if let Some(d) = &h.decryption {
         value["decryption"] = json!({ "applied": !d.format.is_empty(), "format": d.format, "failure": d.failure,
             "checks": d.verdicts.iter().map(check_json).collect::<Vec<_>>(),

@@ -219,12 +219,14 @@ pub(super) async fn remove(
         let request = v1::BlockLearntKeysRequest { address: address.clone(), fingerprint: key.fingerprint.clone() };
         cluster.block_learnt_keys(&request).await.map_err(call_error)?;
     }
+    let had_published = learnt.extract_if(.., |key| key.domain == v1::LearntKey::PUBLISHED).count() > 0;
     print(output, &json!({ "removed": removed, "blocked": learnt.len(), "revision": revision }), || {
         let removal = (removed > 0)
             .then(|| format!("Private keys of {address} removed: {removed}. The policy has revision {revision}."));
         let block = (!learnt.is_empty())
             .then(|| format!("The learnt certificate of {address} is blocked. Only a newer one is learnt again."));
-        removal.into_iter().chain(block).collect::<Vec<_>>().join("\n")
+        let forgotten = had_published.then(|| format!("It no longer counts that {address} has published a key."));
+        removal.into_iter().chain(block).chain(forgotten).collect::<Vec<_>>().join("\n")
     });
     Ok(())
 }

@@ -156,7 +156,9 @@ fn of_learnt(key: &v1::LearntKey, is_trusted: bool) -> Row {
 /// Returns the learnt certificates of an address, or of all if that is empty, as a relay would judge them now.
 async fn all_learnt(cluster: &Cluster, policy: &PolicySnapshot, address: &str) -> anyhow::Result<Vec<Row>> {
     let mut rows = Vec::new();
-    for listed in cluster.learnt_keys(address).await.map_err(call_error)?.chunks(LEARNT_AT_ONCE) {
+    let mut entries = cluster.learnt_keys(address).await.map_err(call_error)?;
+    entries.retain(|entry| entry.domain != v1::LearntKey::PUBLISHED);
+    for listed in entries.chunks(LEARNT_AT_ONCE) {
         let addresses: Vec<_> = listed.iter().map(|key| key.address.clone()).collect();
         let certificates = cluster.learnt_certificates(&addresses).await;
         let keys = PolicyKeys::at(now_ms() / 1000).with_learnt(certificates);
