@@ -55,5 +55,5 @@ pub use quotas::{QuotaUsage, WaitingMail};
 pub(crate) use refusal_log::{RefusalLog, RefusedMail};
 pub(crate) use refused::{RecipientRefused, Refused, RefusingRule};
 pub use submit::Handover;
-pub(crate) use tenant::TenantStage;
+pub(crate) use tenant::{TenantStage, TenantWatch};
 pub(crate) use transaction::Transaction;

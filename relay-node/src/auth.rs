@@ -9,6 +9,7 @@ pub(crate) mod authenticator;
 pub(crate) mod client_certificates;
 mod directory;
 pub(crate) mod login;
+pub(crate) mod provider_cas;
 pub(crate) mod throttle;
 pub(crate) mod tokens;
 

@@ -7,7 +7,7 @@ use sealane_config::{ConfigError, blame};
 use sealane_mail_checks::{Hook, PolicyService};
 use sealane_runtime::{
     pem,
-    server_trust::{Roots, ServerTrust, built_in_roots},
+    server_trust::{LimitedRoots, Roots, ServerTrust, built_in_roots},
 };
 use sealane_sasl::KeySet;
 use std::{fmt::Display, path::Path};
@@ -18,10 +18,17 @@ pub(crate) fn in_file<T>(field: &str, path: &Path, result: Result<T, impl Displa
 
 /// Returns the trust anchors for the servers that this relay connects to.
 pub(crate) fn roots(config: &RelayNodeConfig) -> Result<Roots, ConfigError> {
-    fixed_roots(config).map(Roots::with_system)
+    Ok(Roots::with_system(fixed_roots(config)?).with_limited(provider_roots(config)))
 }
 
-/// Returns Mozilla's roots and `trustedCas`. Only these can vouch for a tenant's provider, which is a client.
+/// Returns the roots that count only for the mail hosts of a provider.
+pub(crate) fn provider_roots(config: &RelayNodeConfig) -> impl Iterator<Item = LimitedRoots> {
+    let all = sealane_policy::provider_roots().filter(|_| config.provider_roots);
+    all.map(|(hosts, pem)| LimitedRoots::new(hosts, pem))
+}
+
+/// Returns Mozilla's roots and `trustedCas`. Only these and the [`provider_roots`] can vouch for a tenant's provider,
+/// which is a client.
 pub(crate) fn fixed_roots(config: &RelayNodeConfig) -> Result<RootCertStore, ConfigError> {
     let mut roots = built_in_roots();
     if let Some(path) = &config.trusted_cas {

@@ -79,7 +79,8 @@ impl HealthReporter {
             let report = self.observe().await;
             self.metrics.set_failing(&report);
             let is_known = sent.as_ref().is_some_and(|(last, at)| *last == report && at.elapsed() < REPEAT_INTERVAL);
-            if !is_known && client.report(&report).await {
+            if !is_known && let replies @ [_, ..] = &client.report(&report).await[..] {
+                self.acceptor.tenants.follow(replies.iter().find_map(|reply| reply.tenant_test.as_ref()));
                 sent = Some((report, Instant::now()));
             }
             sleep(POLL_INTERVAL).await;
@@ -106,6 +107,8 @@ impl HealthReporter {
         let issuers = self.tokens.failures().take(MAX_FAILURES);
         let issuers = issuers.map(|failure| v1::IssuerFailure { cause: bounded(&failure.cause), ..failure });
         v1::RelayReport {
+            untrusted_provider: self.acceptor.tenants.untrusted_provider(),
+            tenant_test: self.acceptor.tenants.result(),
             issuer_failures: issuers.collect(),
             callout_failures: callouts.collect(),
             closed_ports: self.ports.closed(),

@@ -100,6 +100,10 @@ pub struct RelayNodeConfig {
     /// docs/configuration.md#trusted-cas. Default: `false`.
     #[serde(default)]
     pub system_roots: bool,
+    /// Whether the roots that Microsoft documents, and that Mozilla has dropped, are trusted for Microsoft's mail
+    /// hosts. See docs/configuration.md#trusted-cas. Default: `true`.
+    #[serde(default = "checks::yes")]
+    pub provider_roots: bool,
     /// Whether MX records may point to private, loopback and link-local addresses. If not, such
     /// mail is bounced (5.4.4). Routes may always use them. Default: `false`.
     #[serde(default)]

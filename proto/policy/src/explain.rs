@@ -237,8 +237,8 @@ fn rehearse(
     }
     admission::sender(policy, question, client, given, out)?;
     let mut draft = Draft::new(out.submitter.clone(), question.from.clone());
-    if tenant.is_some_and(|name| tenant::is_forwarded(policy, name, question, given)) {
-        draft.note_forwarded();
+    if let Some(origin) = tenant.and_then(|name| tenant::origin(policy, name, question, given)) {
+        draft.note_origin(origin);
     }
     out.forwarded = draft.may_be_forwarded(policy);
     let answered = client

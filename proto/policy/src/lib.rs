@@ -91,7 +91,10 @@ pub use submitter::{
     },
     quota::Quota,
     scram::{ScramVerifier, prepared},
-    tenant::{ProviderClient, TENANT_SECRET_FIELD, TenantFields, Tenants, UntrustedFields},
+    tenant::{
+        ProviderClient, TENANT_SECRET_FIELD, TenantFields, TenantOrigin, Tenants, UntrustedFields, is_microsoft_host,
+        provider_roots,
+    },
 };
 pub use webhook::{WebhookUrl, unknown_submitters, webhook_key, webhook_wants};
 pub use yaml::{

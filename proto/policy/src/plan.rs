@@ -30,6 +30,7 @@ pub(crate) use budget::AddressCosts;
 pub use budget::RuleBudget;
 pub use certified::{MAX_CERTIFIED_BYTES, check_certified_size};
 pub use decryption::{Entitlement, Entitlements, MailboxKeys};
+pub(crate) use draft::is_automatic;
 pub use draft::{Draft, ExpandedRecipient, FlowRefusal, FlowRefusalCause, Rewrite, TooManyRecipients};
 
 use crate::{CanonicalAddress, DirectoryPaths, Encryption, FormatChoice, PolicySnapshot, ProtectionRule};

@@ -8,11 +8,13 @@
 //!   sections 1.8 and 6.6.2), so it needs no subjectAltName. This grants nothing extra: as a root,
 //!   its key could sign a certificate for any name.
 //! - Its public key is pinned.
+mod limited;
 mod system;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests;
 
+pub use limited::LimitedRoots;
 pub use system::use_system_roots;
 
 use crate::{identity, pem};
@@ -45,6 +47,9 @@ use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo, X509Certificate, X509V
 /// certificate.
 pub const OWN_RELAY_NAME: &str = "relay.sealane.internal";
 
+/// Maximum length of a name that is quoted from a certificate, in bytes.
+const MAX_NAME_BYTES: usize = 100;
+
 static ALGORITHMS: LazyLock<WebPkiSupportedAlgorithms> =
     LazyLock::new(|| identity::provider().signature_verification_algorithms);
 
@@ -56,6 +61,7 @@ pub struct Roots {
     listed: Vec<CertificateDer<'static>>,
     /// Whether the system's CAs count too, in a process that [uses them](use_system_roots).
     is_public: bool,
+    limited: Vec<LimitedRoots>,
 }
 
 impl Default for Roots {
@@ -66,9 +72,7 @@ impl Default for Roots {
 
 impl From<RootCertStore> for Roots {
     fn from(store: RootCertStore) -> Self {
-        let store = Arc::new(store);
-        let listed = Vec::new();
-        Self { store, listed, is_public: false }
+        Self { store: Arc::new(store), listed: Vec::new(), is_public: false, limited: Vec::new() }
     }
 }
 
@@ -98,6 +102,12 @@ impl Roots {
         Ok(self)
     }
 
+    /// Adds CAs that count only for some hosts.
+    pub fn with_limited(mut self, limited: impl IntoIterator<Item = LimitedRoots>) -> Self {
+        self.limited.extend(limited);
+        self
+    }
+
     /// Adds the certificates of a file.
     pub fn with_file(self, path: &Path) -> anyhow::Result<Self> {
         let added = self.with(identity::certificates(path)?);
@@ -117,27 +127,34 @@ impl Roots {
         names: &'a [ServerName<'n>],
         now: UnixTime,
     ) -> Result<&'a ServerName<'n>, Error> {
-        let mut error = CertificateError::NotValidForName.into();
+        let no_name = || Error::from(CertificateError::NotValidForName);
         if self.listed.contains(own) {
             let (from, until) = pem::validity(own).map_err(|_| CertificateError::BadEncoding)?;
             return match i64::try_from(now.as_secs()).unwrap_or(i64::MAX) {
                 now if now < from => Err(CertificateError::NotValidYet.into()),
                 now if now > until => Err(CertificateError::Expired.into()),
-                _ => names.first().ok_or(error),
+                _ => names.first().ok_or_else(no_name),
             };
         }
         let own = ParsedCertificate::try_from(own)?;
         let verify_chain = |store: &RootCertStore| {
             verify_server_cert_signed_by_trust_anchor(&own, store, intermediates, now, ALGORITHMS.all)
         };
-        verify_chain(&self.store).or_else(|error| match self.is_public.then(system::roots).flatten() {
-            Some(system) => verify_chain(&system).map_err(|second| more_exact(error, second)),
-            None => Err(error),
-        })?;
+        let or_by = |verified: Result<(), Error>, store: &RootCertStore| {
+            verified.or_else(|first| verify_chain(store).map_err(|second| more_exact(first, second)))
+        };
+        let for_any_name =
+            verify_chain(&self.store).or_else(|error| match self.is_public.then(system::roots).flatten() {
+                Some(system) => or_by(Err(error), &system),
+                None => Err(error),
+            });
+        let mut error = no_name();
         for name in names {
-            match verify_server_name(&own, name) {
+            let limited = self.limited.iter().filter(|limited| limited.covers(&name.to_str()));
+            let chain = limited.fold(for_any_name.clone(), |verified, limited| or_by(verified, limited.store()));
+            match chain.and_then(|()| verify_server_name(&own, name)) {
                 Ok(()) => return Ok(name),
-                Err(mismatch) => error = mismatch,
+                Err(refusal) => error = refusal,
             }
         }
         Err(error)
@@ -147,6 +164,16 @@ impl Roots {
 /// Returns the error of the store that knows the issuer, if one does.
 fn more_exact(first: Error, second: Error) -> Error {
     if first == CertificateError::UnknownIssuer.into() { second } else { first }
+}
+
+/// Returns the name of the issuer at which a peer's `chain` ends, for people. Nothing is verified.
+pub fn root_name(chain: &[CertificateDer<'_>]) -> String {
+    let Some((_, last)) = chain.last().and_then(|last| X509Certificate::from_der(last).ok()) else {
+        return String::new();
+    };
+    let common_name = last.issuer().iter_common_name().find_map(|name| name.as_str().ok());
+    let name = common_name.map_or_else(|| last.issuer().to_string(), str::to_owned);
+    sealane_types::sanitize(name.as_bytes(), MAX_NAME_BYTES)
 }
 
 /// Returns whether the public key of a certificate has one of the SHA-256 digests in `pins`, or `None`

@@ -17,21 +17,21 @@ impl HealthClient {
         Self(AnyNode::new(members))
     }
 
-    /// Sends `report` to all nodes at once, and returns whether any of them has taken it. Older
+    /// Sends `report` to all nodes at once, and returns the replies of those that have taken it. Older
     /// nodes lack the call.
     ///
     /// # Cancel safety
     /// Cancel safe: some nodes then keep the previous report.
-    pub async fn report(&self, report: &v1::RelayReport) -> bool {
+    pub async fn report(&self, report: &v1::RelayReport) -> Vec<v1::PutRelayReportReply> {
         let mut calls = JoinSet::new();
         for channel in self.0.channels() {
             let mut client = RelayHealthClient::new(channel);
             let report = report.clone();
             calls.spawn(async move {
                 let reply = timeout(CALL_TIMEOUT, client.put_relay_report(report)).await;
-                matches!(reply, Ok(Ok(_)))
+                Some(reply.ok()?.ok()?.into_inner())
             });
         }
-        calls.join_all().await.contains(&true)
+        calls.join_all().await.into_iter().flatten().collect()
     }
 }

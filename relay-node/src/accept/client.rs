@@ -1,5 +1,6 @@
 //! The client of a transaction, as its transport knows it.
-use sealane_policy::{DirectoryUser, ListenerRole, PresentedCertificate, ProviderClient};
+use crate::auth::provider_cas::PublicCertificate;
+use sealane_policy::{DirectoryUser, ListenerRole, PolicySnapshot, PresentedCertificate, ProviderClient};
 use sealane_smtp::server::Listener;
 use sealane_types::{DomainName, TlsFacts};
 use std::{
@@ -19,8 +20,8 @@ pub(crate) struct Client {
     pub(crate) tls: TlsFacts,
     /// The client's certificate, if the policy reads it.
     pub(crate) certificate: Option<PresentedCertificate>,
-    /// The names in its certificate under the public CAs, if it is on port 25 and the policy has tenants.
-    pub(crate) public_names: Vec<String>,
+    /// Its certificate under the public CAs, if it is on port 25 and the policy has tenants.
+    pub(crate) public_certificate: PublicCertificate,
     /// The name of the client's Submitter document.
     pub(crate) submitter: Option<String>,
     /// The user of a directory who has logged in as that submitter.
@@ -54,7 +55,20 @@ impl Client {
     /// Returns what could prove the client to be a tenant's provider, unless it is known as something else.
     pub(super) fn as_provider(&self) -> Option<ProviderClient<'_>> {
         let is_unknown = self.listener == Listener::Mx && self.submitter.is_none() && self.pickup.is_none();
-        is_unknown.then(|| ProviderClient { names: &self.public_names, address: self.ip() })
+        let names = match &self.public_certificate {
+            PublicCertificate::Verified(names) => &names[..],
+            PublicCertificate::None | PublicCertificate::Unverified { .. } => &[],
+        };
+        is_unknown.then(|| ProviderClient { names, address: self.ip() })
+    }
+
+    /// Returns the names and the root of a certificate that would prove a tenant's provider, but does not verify.
+    pub(super) fn as_unverified_provider(&self, policy: &PolicySnapshot) -> Option<(&[String], &str)> {
+        let PublicCertificate::Unverified { names, root } = &self.public_certificate else {
+            return None;
+        };
+        let is_claimed = policy.tenants().is_provider(ProviderClient { names, address: None });
+        (is_claimed && !policy.tenants().is_provider(self.as_provider()?)).then_some((names, root))
     }
 
     /// Returns the name of the directory's user, or an empty one if the client is none.

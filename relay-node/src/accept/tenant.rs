@@ -8,6 +8,9 @@
 //! No transaction has a submitter or a provisional recipient until the header has proved the tenant. So no check can
 //! grant a right, or cause an effect, before that. The mail of all other clients passes through the stage untouched.
 mod header;
+mod watch;
+
+pub(crate) use watch::TenantWatch;
 
 use super::{
     Acceptor, Client, RecipientRefused, Refused, Transaction,
@@ -53,6 +56,9 @@ impl TenantStage {
         let transaction = Transaction::mail(acceptor, client, reverse_path, parameters).await.map(Box::new)?;
         let Envelope { client, policy, .. } = transaction.envelope();
         let is_provider = client.as_provider().is_some_and(|client| policy.tenants().is_provider(client));
+        if !is_provider && policy.tenants().any() {
+            transaction.acceptor().tenants.note_other_client(transaction.envelope());
+        }
         Ok(Self { transaction, undecided: is_provider.then(Box::default) })
     }
 
@@ -153,6 +159,7 @@ impl TenantStage {
             Some(key) if marks.has(key, mailbox) => Err(looping()),
             _ => Ok(()),
         };
+        acceptor.tenants.note_header(self.transaction.envelope(), fields.as_ref());
         match fields.and_then(|fields| tenant_envelope(self.transaction.envelope(), &fields)) {
             Some(envelope) => {
                 *self.transaction = Transaction::unchecked(acceptor, envelope);
@@ -187,9 +194,7 @@ fn tenant_envelope(unauthenticated: &Envelope, fields: &TenantFields) -> Option<
     let name = policy.tenants().identify(client.as_provider()?, fields)?;
     let client = Arc::new(Client { submitter: Some(name.to_owned()), ..Client::clone(client) });
     let mut envelope = Envelope::new(policy.clone(), client, reverse_path.clone(), parameters.clone());
-    if policy.tenants().is_forwarded(name, reverse_path, fields) {
-        envelope.draft.note_forwarded();
-    }
+    envelope.draft.note_origin(policy.tenant_origin(name, reverse_path, fields)?);
     Some(envelope)
 }
 

@@ -48,7 +48,7 @@ pub(crate) fn mx_client() -> Arc<Client> {
         helo: "client.example".into(),
         tls: TlsFacts::default(),
         certificate: None,
-        public_names: Vec::new(),
+        public_certificate: Default::default(),
         submitter: None,
         user: None,
         by_network: false,

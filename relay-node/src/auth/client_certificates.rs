@@ -112,6 +112,16 @@ impl Role {
     }
 }
 
+/// Returns the host names, mail addresses and URIs in a certificate's subjectAltName.
+pub(super) fn alternative_names(certificate: &X509Certificate<'_>) -> Vec<String> {
+    let extension = certificate.subject_alternative_name().ok().flatten();
+    let texts = extension.iter().flat_map(|extension| &extension.value.general_names).filter_map(|name| match name {
+        GeneralName::DNSName(text) | GeneralName::RFC822Name(text) | GeneralName::URI(text) => Some((*text).to_owned()),
+        _ => None,
+    });
+    texts.collect()
+}
+
 /// The verifier of client certificates against the configured client CAs.
 #[derive(Debug)]
 pub(crate) struct ClientCaVerifier {
@@ -165,18 +175,9 @@ impl ClientCaVerifier {
         let now = UnixTime::since_unix_epoch(now);
         let is_trusted = self.clients.verify_client_cert(own, intermediates, now).is_ok()
             || role == Role::MailServer && self.is_server_certificate(own, intermediates, now);
-        let names = parsed.subject_alternative_name().ok().flatten();
-        let names = names.filter(|_| is_trusted).map(|extension| {
-            let texts = extension.value.general_names.iter().filter_map(|name| match name {
-                GeneralName::DNSName(text) | GeneralName::RFC822Name(text) | GeneralName::URI(text) => {
-                    Some((*text).to_owned())
-                }
-                _ => None,
-            });
-            texts.collect()
-        });
+        let names = if is_trusted { alternative_names(&parsed) } else { Vec::new() };
         let key = Sha256::digest(parsed.tbs_certificate.subject_pki.raw);
-        Some(PresentedCertificate { key: data_encoding::HEXLOWER.encode(&key), names: names.unwrap_or_default() })
+        Some(PresentedCertificate { key: data_encoding::HEXLOWER.encode(&key), names })
     }
 }
 

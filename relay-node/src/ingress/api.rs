@@ -232,7 +232,7 @@ impl Peer {
             helo: String::new(),
             tls: self.tls.clone(),
             certificate: None,
-            public_names: Vec::new(),
+            public_certificate: Default::default(),
             submitter: Some(submitter.to_owned()),
             user: None,
             by_network: false,

@@ -57,8 +57,8 @@ pub(super) struct Connection {
     user: Option<Arc<DirectoryUser>>,
     /// The client's certificate, if a rule reads it or it may identify a submitter on port 25.
     certificate: Option<PresentedCertificate>,
-    /// As in [`Client::public_names`].
-    public_names: Vec<String>,
+    /// As in [`Client::public_certificate`].
+    public_certificate: crate::auth::provider_cas::PublicCertificate,
     mx_submitter: Option<submitter::MxSubmitter>,
     /// The transfer rate of the current message.
     pace: Pace,
@@ -113,7 +113,7 @@ impl Connection {
             passwords: None,
             user: None,
             certificate: None,
-            public_names: Vec::new(),
+            public_certificate: Default::default(),
             mx_submitter: None,
             pace: Pace::new(),
             progress: Progress { at: Instant::now(), lines: 0 },

@@ -2,8 +2,8 @@
 use super::{tls::PublicTls, tls_refusals::TlsRefusals};
 use crate::{
     accept::Acceptor,
-    auth::{authenticator::Authenticator, client_certificates::ClientCaVerifier, tokens::Tokens},
-    config::{RelayNodeConfig, SessionLimits},
+    auth::{authenticator::Authenticator, provider_cas::ProviderCas, tokens::Tokens},
+    config::{self, RelayNodeConfig, SessionLimits},
     metrics::IngressMetrics,
 };
 use sealane_policy::PolicySnapshot;
@@ -17,8 +17,7 @@ use std::{net::IpAddr, sync::Arc, time::Duration};
 pub struct IngressContext {
     pub(super) acceptor: Arc<Acceptor>,
     pub(super) authenticator: Authenticator,
-    /// The verifier of the certificates of mailbox providers.
-    pub(super) public_cas: ClientCaVerifier,
+    pub(super) provider_cas: ProviderCas,
     pub(super) limits: SessionLimits,
     pub(super) drain_timeout: Duration,
     pub(super) tls: Arc<Live<PublicTls>>,
@@ -49,7 +48,7 @@ impl IngressContext {
         Ok(Self {
             acceptor,
             authenticator,
-            public_cas: ClientCaVerifier::with_roots(crate::config::fixed_roots(config)?)?,
+            provider_cas: ProviderCas::new(config::fixed_roots(config)?, config::provider_roots(config))?,
             limits: config.sessions.clone(),
             drain_timeout: config.drain_timeout.0,
             tls,

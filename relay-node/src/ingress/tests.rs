@@ -192,6 +192,7 @@ impl Relay {
         let mut config = RelayNodeConfig {
             trusted_cas: None,
             system_roots: false,
+            provider_roots: true,
             name: "relay-1".into(),
             hostname: "relay.example".into(),
             listeners,

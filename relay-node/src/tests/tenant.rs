@@ -1,6 +1,8 @@
 //! The mail of a tenant, and of the other customers of its provider.
+mod published;
+
 use super::*;
-use crate::queue::lease::OutcomeKind;
+use crate::{auth::provider_cas::PublicCertificate, queue::lease::OutcomeKind};
 use sealane_dkim::{Algorithm, Key};
 use sealane_policy::TENANT_SECRET_FIELD;
 
@@ -36,6 +38,11 @@ rules:
 ";
 
 async fn site() -> Relay {
+    site_with("").await
+}
+
+/// Returns the site whose tenant at Microsoft has these further `settings`. With any, it may send only as the CEO.
+async fn site_with(settings: &str) -> Relay {
     let key = v1::DkimKey {
         selector: "s1".into(),
         private_key: Key::generate(Algorithm::Ed25519).unwrap().to_pem().unwrap(),
@@ -43,7 +50,11 @@ async fn site() -> Relay {
     };
     let dkim = v1::DkimKeyDocument { name: "clinic.example".into(), keys: vec![key], ..Default::default() };
     let relay = Relay::start(|_| {}).await;
-    let mut all = documents(SITE);
+    let mut yaml = SITE.replace("provider: microsoft-365,", &format!("provider: microsoft-365, {settings}"));
+    if !settings.is_empty() {
+        yaml = yaml.replace("senders: '@clinic.example'", &format!("senders: {CEO}"));
+    }
+    let mut all = documents(&yaml);
     all.push(v1::Document { kind: Some(v1::document::Kind::DkimKey(dkim)) });
     relay.apply_documents(all);
     relay
@@ -51,7 +62,8 @@ async fn site() -> Relay {
 
 /// Returns a client whose certificate has the name `provider`.
 fn client(provider: &str) -> Client {
-    Client { public_names: vec![provider.to_owned()], ..Client::clone(&accept::tests::mx_client()) }
+    let public_certificate = PublicCertificate::Verified(vec![provider.to_owned()]);
+    Client { public_certificate, ..Client::clone(&accept::tests::mx_client()) }
 }
 
 /// Sends a message from the CEO with these further `fields`, by a client of `provider`.

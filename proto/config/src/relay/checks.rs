@@ -164,7 +164,7 @@ pub enum OnFailure {
     Tempfail,
 }
 
-fn yes() -> bool {
+pub(super) fn yes() -> bool {
     true
 }
 

@@ -1,6 +1,6 @@
 //! Explains the two steps in which a relay accepts the mail of a tenant.
 use super::{Client, Explanation, Given, Question, Refusal, access, admission};
-use crate::{PolicySnapshot, ProviderClient, TenantFields};
+use crate::{PolicySnapshot, ProviderClient, TenantFields, TenantOrigin};
 
 /// Returns the tenant that the client and the header prove.
 pub(super) fn identify<'a>(policy: &'a PolicySnapshot, question: &Question, given: &Given<'_>) -> Option<&'a str> {
@@ -11,14 +11,20 @@ pub(super) fn identify<'a>(policy: &'a PolicySnapshot, question: &Question, give
     policy.tenants().identify(client, &TenantFields::of(&given.message))
 }
 
-/// Whether the message is one that the `tenant` passes on. If the question names the submitter, the provider's
-/// stamps go without saying.
-pub(super) fn is_forwarded(policy: &PolicySnapshot, tenant: &str, question: &Question, given: &Given<'_>) -> bool {
+/// Returns who has written the message of `tenant`. If the question names the submitter, the provider's stamps go
+/// without saying.
+pub(super) fn origin(
+    policy: &PolicySnapshot,
+    tenant: &str,
+    question: &Question,
+    given: &Given<'_>,
+) -> Option<TenantOrigin> {
     let mut fields = TenantFields::of(&given.message);
     if question.user.is_some() {
         fields.assume_written_there();
     }
-    policy.tenants().is_forwarded(tenant, &question.from, &fields)
+    fields.assume_author(question.author.as_ref().or(question.from.mailbox()));
+    policy.tenant_origin(tenant, &question.from, &fields)
 }
 
 /// Explains RCPT TO, at which the tenant is not known yet.

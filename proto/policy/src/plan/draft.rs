@@ -11,7 +11,11 @@ mod srs;
 
 pub use flow::{FlowRefusal, FlowRefusalCause, Rewrite};
 
-use crate::{AcceptedRecipient, CanonicalAddress, DirectoryPaths, PolicySnapshot, submitter::tenant::is_rewritten};
+pub(crate) use automatic_reply::is_automatic;
+
+use crate::{
+    AcceptedRecipient, CanonicalAddress, DirectoryPaths, PolicySnapshot, TenantOrigin, submitter::tenant::is_rewritten,
+};
 use sealane_records::v1;
 use sealane_smtp::{RcptParameters, xtext};
 use sealane_types::{DomainName, MAX_RECIPIENTS, Mailbox, Notify, ReversePath};
@@ -70,6 +74,8 @@ pub struct Draft {
     has_reply_address: bool,
     /// Whether a tenant passes the message on, whatever its sender.
     is_forwarded: bool,
+    /// Whether it is an automatic reply that a mailbox of a tenant has written.
+    is_tenants_reply: bool,
     /// For an answer from the pick-up page, the name of its author's Protection document.
     answered_domain: Option<DomainName>,
 }
@@ -92,6 +98,7 @@ impl Draft {
             manifest_keeper: None,
             has_reply_address: false,
             is_forwarded: false,
+            is_tenants_reply: false,
             answered_domain: None,
         }
     }
@@ -101,9 +108,10 @@ impl Draft {
         self.has_reply_address = true;
     }
 
-    /// Records that the submitter is a tenant in which the message was not written.
-    pub fn note_forwarded(&mut self) {
-        self.is_forwarded = true;
+    /// Records who has written a message whose submitter is a tenant.
+    pub fn note_origin(&mut self, origin: TenantOrigin) {
+        self.is_forwarded = origin != TenantOrigin::Own;
+        self.is_tenants_reply = origin == TenantOrigin::AutomaticReply;
     }
 
     /// Records that the message was written on the pick-up page, to an author of this `domain`.
@@ -238,6 +246,7 @@ impl Draft {
         let asked = if self.has_reply_address { v1::AskedEncryption::Required } else { v1::AskedEncryption::None };
         let plan = v1::DeliveryPlan {
             forwarded: self.may_be_forwarded(policy),
+            is_automatic_reply: self.is_tenants_reply,
             asked_encryption: asked.into(),
             is_pickup_answer: self.answered_domain.is_some(),
             protecting_domain: self.answered_domain.iter().map(DomainName::as_str).collect(),

@@ -173,7 +173,7 @@ impl PolicySnapshot {
         Err(author_refusal(field, author))
     }
 
-    fn is_sender_of(&self, submitter: &str, mailbox: &Mailbox) -> bool {
+    pub(super) fn is_sender_of(&self, submitter: &str, mailbox: &Mailbox) -> bool {
         let senders = self.submitters().senders(submitter);
         senders.is_some_and(|s| s.patterns.matches(&self.domains().canonical(mailbox)))
     }

@@ -4,6 +4,7 @@
 //! header of each message proves the tenant. The header also says whether the message was written there.
 mod check;
 mod lint;
+mod origin;
 mod provider;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
@@ -12,15 +13,17 @@ mod yaml;
 
 pub(super) use check::check;
 pub(crate) use lint::{hints, route_hints};
+pub use origin::TenantOrigin;
+pub use provider::{is_microsoft_host, provider_roots};
 pub(super) use yaml::YamlTenant;
 
 use crate::{Draft, PolicySnapshot, ReceivedMessage};
 use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::HEXLOWER;
-use provider::{ID_FIELD, Provider};
+use provider::{CONNECTOR_FIELD, ID_FIELD, Provider};
 use sealane_mutants::mutant;
 use sealane_records::v1;
-use sealane_types::{Mailbox, Network, ReversePath};
+use sealane_types::{Mailbox, Network};
 use std::{collections::BTreeMap, net::IpAddr};
 
 /// The field in which a rule of the tenant puts its secret. Gmail adds only fields that begin with `X-`.
@@ -54,7 +57,7 @@ impl TenantFields {
             let origin = provider.written_there.iter().map(|(name, _)| name);
             origin.chain(provider.passed_on).copied()
         });
-        [ID_FIELD, TENANT_SECRET_FIELD].into_iter().chain(of_providers)
+        [ID_FIELD, TENANT_SECRET_FIELD].into_iter().chain(of_providers).chain(origin::FIELDS)
     }
 
     /// Records a field with one of the [`Self::names`].
@@ -78,6 +81,10 @@ impl TenantFields {
         }
     }
 
+    fn has(&self, name: &str) -> bool {
+        self.0.contains_key(name)
+    }
+
     fn value(&self, name: &str) -> Option<&str> {
         self.0.get(name)?.as_deref()
     }
@@ -95,6 +102,8 @@ struct Tenant {
     secret_hashes: Vec<String>,
     certificates: Vec<String>,
     networks: Vec<Network>,
+    connector_networks: Vec<Network>,
+    signs_automatic_replies: bool,
 }
 
 impl Tenant {
@@ -129,6 +138,8 @@ impl Tenants {
                 given => given.to_vec(),
             },
             networks: stored.networks.iter().flat_map(|text| text.parse()).collect(),
+            connector_networks: stored.connector_networks.iter().flat_map(|text| text.parse()).collect(),
+            signs_automatic_replies: stored.signs_automatic_replies,
         };
         self.0.insert(submitter.name.clone(), tenant);
     }
@@ -148,6 +159,16 @@ impl Tenants {
         self.0.values().any(|tenant| tenant.is_provider(client))
     }
 
+    /// Returns a Submitter whose provider has one of these `names` in its certificate and `address` in its usual
+    /// networks. That proves nothing, and only tells a fault of the provider from a stranger's claim.
+    pub fn suspected_at(&self, names: &[String], address: IpAddr) -> Option<&str> {
+        let found = self.0.iter().find(|(_, tenant)| {
+            tenant.is_provider(ProviderClient { names, address: None })
+                && tenant.provider.known_networks().any(|network| network.contains(address))
+        });
+        found.map(|(name, _)| name.as_str())
+    }
+
     /// Returns the Submitter whose message this is.
     pub fn identify(&self, client: ProviderClient<'_>, fields: &TenantFields) -> Option<&str> {
         let id = fields.value(ID_FIELD);
@@ -163,15 +184,6 @@ impl Tenants {
     pub fn proof_fields<'a>(&self, submitter: Option<&str>) -> impl Iterator<Item = &'a str> + use<'a> {
         let has_id = submitter.and_then(|name| self.0.get(name)).is_some_and(|tenant| !tenant.id.is_empty());
         [TENANT_SECRET_FIELD].into_iter().chain(has_id.then_some(ID_FIELD))
-    }
-
-    /// Whether a message of the tenant `submitter` may have been written elsewhere.
-    pub fn is_forwarded(&self, submitter: &str, sender: &ReversePath, fields: &TenantFields) -> bool {
-        self.0.get(submitter).is_some_and(|Tenant { provider, .. }| {
-            provider.written_there.iter().any(|(name, value)| fields.value(name) != Some(*value))
-                || provider.passed_on.iter().any(|name| fields.0.contains_key(name))
-                || sender.mailbox().is_some_and(is_rewritten)
-        })
     }
 }
 
@@ -196,7 +208,9 @@ impl UntrustedFields {
     /// Whether a field with this name, which must be in lower case, is removed.
     pub fn has(self, name: &str) -> bool {
         let is = |other: &str| other.eq_ignore_ascii_case(name);
-        let is_stamp = || is(ID_FIELD) || provider::MICROSOFT.written_there.iter().any(|(stamp, _)| is(stamp));
+        let is_stamp = || {
+            is(ID_FIELD) || is(CONNECTOR_FIELD) || provider::MICROSOFT.written_there.iter().any(|(stamp, _)| is(stamp))
+        };
         (self.secret && is(TENANT_SECRET_FIELD))
             || (self.stamps && is_stamp())
             || (self.organisation && ORGANISATION_FIELDS.iter().any(|start| name.starts_with(start)))

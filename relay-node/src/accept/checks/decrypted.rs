@@ -201,7 +201,7 @@ fn client(lease: &Lease, arrival: &v1::EntryRecord) -> Client {
         helo: arrival.helo.clone(),
         tls: arrival.tls.clone().unwrap_or_default().into(),
         certificate: None,
-        public_names: Vec::new(),
+        public_certificate: Default::default(),
         submitter: Some(lease.envelope.submitter.clone()).filter(|name| !name.is_empty()),
         user: (!arrival.user.is_empty()).then(user),
         by_network: arrival.is_by_network(),

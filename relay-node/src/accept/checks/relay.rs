@@ -9,6 +9,9 @@ use sealane_runtime::world;
 use sealane_types::{Mailbox, Reply, ReversePath};
 use sealane_wire::v1;
 
+const UNVERIFIED_PROVIDER: &str =
+    "Relaying deferred: your client certificate is expired, or its root is not trusted here";
+
 #[derive(Debug, Default)]
 pub(super) struct Relay;
 
@@ -38,7 +41,13 @@ impl Check for Relay {
             to.named = behind;
             to.had_reply_address = true;
         }
-        let taken = recipient(policy, client.role(), &to.named)?;
+        let taken = recipient(policy, client.role(), &to.named).map_err(|refused| {
+            // The fault may be ours, such as a root that we lack. The provider then tries again for a day.
+            match client.as_unverified_provider(policy).filter(|_| policy.is_provisional(&to.named)) {
+                Some(_) => Refused::new(Refusal::Recipient, 451, (4, 7, 5), UNVERIFIED_PROVIDER),
+                None => refused,
+            }
+        })?;
         to.named = taken.named;
         to.mailboxes = taken.mailboxes;
         Ok(())

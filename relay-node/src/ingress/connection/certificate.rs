@@ -1,7 +1,10 @@
 //! The client's certificate, for rules that read it, and for submitters and tenants on port 25.
 use super::Connection;
 use crate::{
-    auth::client_certificates::{Role, proved_chain},
+    auth::{
+        client_certificates::{Role, proved_chain},
+        provider_cas::PublicCertificate,
+    },
     ingress::stream::Stream,
 };
 use sealane_policy::{ListenerRole, PresentedCertificate};
@@ -22,13 +25,13 @@ impl Connection {
         self.listener == Listener::Mx && self.context.policy().is_some_and(|policy| policy.tenants().any())
     }
 
-    /// Returns the names in the certificate of a client that may be a provider, if a public CA has issued it.
-    pub(super) fn verified_public_names(&self, stream: &Stream) -> Option<Vec<String>> {
+    /// Returns what the public CAs say of the certificate of a client that may be a provider.
+    pub(super) fn examined_under_public_cas(&self, stream: &Stream) -> Option<PublicCertificate> {
         let Stream::Tls(tls) = stream else {
             return None;
         };
         let chain = proved_chain(tls.get_ref().1).filter(|_| self.may_be_provider())?;
-        Some(self.context.public_cas.examine(chain, Role::MailServer)?.names)
+        Some(self.context.provider_cas.examine(chain))
     }
 
     /// Returns the details of the client's certificate, if it presented one and the policy reads

@@ -35,7 +35,7 @@ impl Connection {
     /// offer, and whether the client is a submitter without a login.
     pub(super) fn recognise(&mut self, stream: &Stream) {
         self.certificate = self.shown_certificate(stream);
-        self.public_names = self.verified_public_names(stream).unwrap_or_default();
+        self.public_certificate = self.examined_under_public_cas(stream).unwrap_or_default();
         let policy = self.context.policy();
         if let (Stream::Tls(tls), Some(policy), true) = (stream, &policy, self.listener.is_submission()) {
             self.login = Login::new(tls.get_ref().1, policy, &self.context.authenticator);

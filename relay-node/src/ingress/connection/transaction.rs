@@ -133,7 +133,7 @@ impl Connection {
                 helo: session.helo().to_owned(),
                 tls: session.tls().cloned().unwrap_or_default(),
                 certificate: self.certificate.clone(),
-                public_names: self.public_names.clone(),
+                public_certificate: self.public_certificate.clone(),
                 submitter: submitter.map(str::to_owned),
                 user: self.user.clone(),
                 by_network,

@@ -118,7 +118,7 @@ async fn queue(
         helo: String::new(),
         tls: visitor.tls,
         certificate: None,
-        public_names: Vec::new(),
+        public_certificate: Default::default(),
         submitter: None,
         user: None,
         by_network: false,

@@ -33,7 +33,7 @@ impl Draft {
 }
 
 /// Whether a value of Auto-Submitted has another keyword than `no` (RFC 3834 section 5).
-fn is_automatic(value: &str) -> bool {
+pub(crate) fn is_automatic(value: &str) -> bool {
     let keyword = value.split([' ', '\t', ';', '(']).next().unwrap_or_default();
     !keyword.is_empty() && !keyword.eq_ignore_ascii_case("no")
 }

@@ -35,9 +35,9 @@ pub(crate) fn check(submitter: &v1::SubmitterDocument) -> Result<(), FieldError>
     {
         return err("tenant", "takes no login: write a second Submitter for clients that log in");
     }
-    if Provider::of(x).is_none() {
+    let Some(provider) = Provider::of(x) else {
         return err("tenant.provider", "is unknown");
-    }
+    };
     match (x.provider(), x.id.is_empty(), x.secret_hashes.is_empty()) {
         (tenant::Provider::GoogleWorkspace, false, _) => {
             return err("tenant.id", "Google stamps no id: write secret");
@@ -60,11 +60,31 @@ pub(crate) fn check(submitter: &v1::SubmitterDocument) -> Result<(), FieldError>
     if x.secret_hashes.len() > 2 || !x.secret_hashes.iter().all(|hash| is_hex(hash, 64)) {
         return err("tenant.secretHashes", "needs one or two hashes of 64 hex digits");
     }
-    if x.certificates.len().max(x.networks.len()) > MAX_ENTRIES {
+    if [&x.certificates, &x.networks, &x.connector_networks].iter().any(|list| list.len() > MAX_ENTRIES) {
         return err("tenant", format!("has a list with more than {MAX_ENTRIES} entries"));
     }
     for network in &x.networks {
         networks::check(network).or_else(|why| err("tenant.networks", why))?;
     }
+    check_own_mail(x, provider)?;
     x.certificates.iter().try_for_each(|name| name_is_domain("tenant.certificates", name))
+}
+
+/// Checks the fields that let further mail count as the tenant's own.
+fn check_own_mail(x: &v1::Tenant, provider: &Provider) -> Result<(), FieldError> {
+    const NETWORKS: &str = "tenant.connectorNetworks";
+    for (field, is_set) in
+        [(NETWORKS, !x.connector_networks.is_empty()), ("tenant.signAutomaticReplies", x.signs_automatic_replies)]
+    {
+        if is_set && x.provider() != tenant::Provider::Microsoft365 {
+            return err(field, "depends on stamps that only microsoft-365 writes");
+        }
+    }
+    for network in &x.connector_networks {
+        networks::check(network).or_else(|why| err(NETWORKS, why))?;
+        if provider.overlaps(network) {
+            return err(NETWORKS, format!("all tenants share {network}: name the hosts of your own connector"));
+        }
+    }
+    Ok(())
 }

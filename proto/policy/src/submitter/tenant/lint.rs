@@ -1,18 +1,14 @@
 //! Warnings about tenants, their routes, and Submitters that trust a whole provider.
-use super::provider::{self, Provider};
+use super::provider::{self, is_microsoft_host};
 use crate::PolicySnapshot;
 use sealane_records::v1::{self, dkim_key::Algorithm};
-use sealane_types::Network;
-
-/// The endings of the hosts at which Exchange Online receives a tenant's mail.
-const MICROSOFT_HOSTS: [&str; 2] = [".mail.protection.outlook.com", ".mx.microsoft"];
 
 /// Returns the warnings about a Submitter.
 pub(crate) fn hints(submitter: &v1::SubmitterDocument, policy: &PolicySnapshot) -> Vec<String> {
     let mut out = Vec::new();
     for provider in &provider::ALL {
         let certificate = submitter.certificates.iter().find(|name| name.ends_with(provider.certificate));
-        let network = submitter.networks.iter().find(|network| overlaps(network, provider));
+        let network = submitter.networks.iter().find(|network| provider.overlaps(network));
         for (field, shared) in [("certificates", certificate), ("networks", network)] {
             out.extend(shared.map(|shared| {
                 format!(
@@ -45,20 +41,13 @@ pub(crate) fn hints(submitter: &v1::SubmitterDocument, policy: &PolicySnapshot) 
     out
 }
 
-fn overlaps(network: &str, provider: &Provider) -> bool {
-    let mut shared = provider.networks.split_whitespace().flat_map(str::parse::<Network>);
-    network
-        .parse::<Network>()
-        .is_ok_and(|own| shared.any(|other| other.contains(own.base()) || own.contains(other.base())))
-}
-
 /// Returns the warnings about one entry of a route.
 pub(crate) fn route_hints(entry: &v1::Route, policy: &PolicySnapshot) -> Vec<String> {
     let mut out = Vec::new();
-    let is_microsoft = MICROSOFT_HOSTS.iter().any(|ending| entry.host.to_ascii_lowercase().ends_with(ending));
-    if entry.to_tenant && is_microsoft && entry.client_certificate.is_none() {
+    if entry.to_tenant && is_microsoft_host(&entry.host) && entry.client_certificate.is_none() {
         out.push(
-            "route: a connector can recognise the relays only by their addresses: write clientCertificate: true"
+            "route: a connector can recognise the relays only by their addresses: set clientCertificate to the name in \
+             their public certificate"
                 .to_owned(),
         );
     }

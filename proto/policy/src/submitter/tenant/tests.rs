@@ -1,5 +1,6 @@
 use super::*;
 use crate::{hints, parse_with_passwords, to_yaml};
+use sealane_types::ReversePath;
 
 const ID: &str = "3f2c1b7e-0a4d-4c58-9e61-7b2d8f0c5a13";
 const OTHER_ID: &str = "9a1e5c20-77b3-4f0e-8d42-1c6b3e9f7d08";
@@ -79,7 +80,8 @@ fn mail_is_the_tenants_own_only_if_the_provider_says_so() {
         (&google, "ann+caf_=bob=b.example", &[], true),
     ] {
         let sender = ReversePath::parse(&format!("{sender}@a.example")).unwrap();
-        assert_eq!(policy.tenants().is_forwarded("t", &sender, &fields(header)), expected, "{sender} {header:?}");
+        let origin = policy.tenant_origin("t", &sender, &fields(header));
+        assert_eq!(origin != Some(TenantOrigin::Own), expected, "{sender} {header:?}");
     }
 }
 
@@ -147,5 +149,18 @@ fn lint_warns_of_what_all_tenants_share() {
     ] {
         let all = hints(&documents(&format!("listener: mx\n{fields}")).unwrap());
         assert_eq!(all.iter().filter(|hint| hint.contains("write tenant:")).count(), expected, "{fields}");
+    }
+}
+
+#[test]
+fn a_connector_is_a_few_hosts_of_its_own_at_microsoft() {
+    let microsoft = format!("provider: microsoft-365, id: {ID}");
+    for (tenant, expected) in [
+        (format!("{microsoft}, connectorNetworks: 0.0.0.0/0"), "as good as everybody"),
+        (format!("{microsoft}, connectorNetworks: 40.107.1.0/24"), "all tenants share"),
+        (format!("provider: google-workspace, secret: {SECRET}, signAutomaticReplies: true"), "only microsoft-365"),
+    ] {
+        let error = documents(&format!("tenant: {{ {tenant} }}")).unwrap_err();
+        assert!(error.contains(expected), "{error}");
     }
 }

@@ -46,6 +46,14 @@ pub(crate) struct YamlTenant {
     /// The provider's networks, whose clients need no certificate. They need `secret`.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     networks: Words,
+    /// The networks of a signature service or of your own Exchange, which hand mail to the tenant through a connector.
+    /// Whatever they hand over in your name is signed. Only for Microsoft.
+    #[serde(default, skip_serializing_if = "Words::is_empty")]
+    connector_networks: Words,
+    /// Whether the automatic replies of the tenant's mailboxes get a DKIM signature. Bounces never do. Only for
+    /// Microsoft. Default: `false`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    sign_automatic_replies: bool,
 }
 
 impl fmt::Debug for YamlTenant {
@@ -71,6 +79,7 @@ impl YamlTenant {
     pub(crate) fn into_wire(self) -> Result<v1::Tenant, ConversionError> {
         let names = provider::ALL.each_ref().map(|provider| (provider.name, provider.stored));
         let lower_case = |words: Words| words.into_texts().iter().map(|text| text.to_ascii_lowercase()).collect();
+        let with_prefixes = |words: Words| words.into_texts().iter().map(|text| with_prefix(text)).collect();
         let secret_hashes = match (self.secret, self.previous_secret) {
             (None, None) => lower_case(self.secret_hashes),
             (None, Some(_)) => return wrong("tenant.previousSecret", "needs secret"),
@@ -91,7 +100,9 @@ impl YamlTenant {
             id: id.unwrap_or_default(),
             secret_hashes,
             certificates: lower_case(self.certificates),
-            networks: self.networks.into_texts().iter().map(|text| with_prefix(text)).collect(),
+            networks: with_prefixes(self.networks),
+            connector_networks: with_prefixes(self.connector_networks),
+            signs_automatic_replies: self.sign_automatic_replies,
         })
     }
 
@@ -104,6 +115,8 @@ impl YamlTenant {
             secret_hashes: Words::of(&x.secret_hashes),
             certificates: Words::of(&x.certificates),
             networks: Words::of(&x.networks),
+            connector_networks: Words::of(&x.connector_networks),
+            sign_automatic_replies: x.signs_automatic_replies,
         }
     }
 }
