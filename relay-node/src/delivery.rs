@@ -33,6 +33,7 @@ mod report;
 mod routes;
 mod run;
 mod send;
+mod tenant_test;
 #[cfg(test)]
 pub(crate) mod tests;
 

@@ -24,7 +24,7 @@ pub use recipient::{look_alike_in_replies, names_another_address, without_recipi
 pub use rule::{Rule, is_code_pattern, is_status_pattern};
 pub use verdict::{Bounce, Cause, Scope, Stage, Verdict};
 
-use crate::EnhancedStatus;
+use crate::{EnhancedStatus, Reply};
 use prose::Prose;
 use provider::Provider;
 
@@ -45,6 +45,26 @@ pub enum Origin {
     Tls,
     /// Any other local cause.
     Relay,
+}
+
+/// What a relay shows to a next hop to be let in.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Credential {
+    /// Its client certificate.
+    Certificate,
+    /// Its password or token.
+    Login,
+}
+
+impl Credential {
+    /// Returns the credential that a server's reply is known to refuse.
+    pub fn refused_by(reply: &Reply) -> Option<Self> {
+        let text = &reply.text[..reply.text.floor_char_boundary(MAX_TEXT_BYTES)];
+        let facts = Facts { code: reply.code.into(), status: reply.enhanced, text, ..Facts::default() };
+        let prose = Prose::new(text);
+        let found = table::RELAY_REFUSALS.iter().find(|(_, row)| row.rule.matches(&facts, &prose));
+        found.filter(|_| reply.code != 0).map(|(credential, _)| *credential)
+    }
 }
 
 /// What is known of one failed attempt for one recipient.

@@ -16,6 +16,8 @@ pub struct TlsFacts {
     pub verification: String,
     /// SHA-256 of the peer's end-entity certificate; empty if it sent none.
     pub peer_certificate_sha256: Vec<u8>,
+    /// The name at which a next hop's chain ends. It is not stored.
+    pub root: Option<std::sync::Arc<String>>,
 }
 
 /// The W3C Trace Context of a span, so that another process can continue the trace.

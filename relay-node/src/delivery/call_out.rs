@@ -4,7 +4,7 @@
 use super::DeliveryEngine;
 use crate::queue::{
     callout::{CalloutRequest, CalloutResult, MAX_CALLOUTS},
-    lease::{ControlPlane, Envelope, OutcomeKind},
+    lease::{ControlPlane, Envelope, OutcomeKind, RecipientOutcome},
 };
 use sealane_runtime::panics::{Scope, contain};
 use sealane_types::{EnhancedStatus, Mailbox};
@@ -42,16 +42,9 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     /// # Cancel safety
     /// Cancelling drops the connection.
     pub(crate) async fn call_out(&self, mailbox: Mailbox) -> CalloutResult {
-        let Some(envelope) = Envelope::for_callout(mailbox) else {
-            return CalloutResult::Unknown("it has no domain".to_owned());
-        };
-        let attempt = Box::pin(self.attempt_callout(&envelope));
-        let result = match contain(Scope::Delivery, attempt).await {
+        let result = match self.callout_outcome(mailbox).await {
             Ok(result) => result,
-            Err(panicked) => return CalloutResult::Unknown(panicked.to_string()),
-        };
-        let Some(result) = result.ok().and_then(|mut result| result.pop()) else {
-            return CalloutResult::Unknown("no connection was free in time".to_owned());
+            Err(why) => return CalloutResult::Unknown(why),
         };
         match result.kind {
             OutcomeKind::Delivered => CalloutResult::Accepted,
@@ -66,5 +59,13 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             }
             _ => CalloutResult::Unknown(format!("{} {}", result.remote, result.reply)),
         }
+    }
+
+    /// Returns the outcome of a callout, or why there is none.
+    pub(super) async fn callout_outcome(&self, mailbox: Mailbox) -> Result<RecipientOutcome, String> {
+        let envelope = Envelope::for_callout(mailbox).ok_or("it has no domain")?;
+        let attempt = Box::pin(self.attempt_callout(&envelope));
+        let outcomes = contain(Scope::Delivery, attempt).await.map_err(|panicked| panicked.to_string())?;
+        outcomes.ok().and_then(|mut all| all.pop()).ok_or_else(|| "no connection was free in time".to_owned())
     }
 }

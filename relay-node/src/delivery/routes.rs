@@ -2,7 +2,7 @@
 //!
 //! The observations are replicated, so one relay's attempt spares all others the probe. A relay claims a probe by
 //! changing the observation at the revision that it has read.
-use super::{DeliveryEngine, QueueControl};
+use super::{DeliveryEngine, QueueControl, report::route_log::is_silent_on};
 use sealane_client::MonitoringClient;
 use sealane_policy::{PolicySnapshot, WatchedRoute};
 use sealane_runtime::{
@@ -48,6 +48,9 @@ fn is_due(known: &Known, stored: Option<&v1::RouteObservation>, policy: &PolicyS
 /// Whether an attempt has shown something that the `stored` observation lacks, or that will soon be too old.
 fn is_news(seen: &v1::RouteObservation, stored: Option<&v1::RouteObservation>, grace_ms: u64) -> bool {
     stored.is_none_or(|stored| {
+        if stored.has_failed() && is_silent_on(seen, stored) {
+            return false;
+        }
         (seen.outcome, seen.certificate) != (stored.outcome, stored.certificate)
             || seen.policy_revision > stored.policy_revision
             || stored.probed_ms > stored.tried_ms
@@ -152,6 +155,25 @@ impl RouteWatch {
 mod tests {
     use super::*;
     use sealane_types::HOUR_MS;
+
+    #[test]
+    fn only_a_transaction_or_a_day_ends_a_refusal_in_a_transaction() {
+        let observed = |outcome: Outcome, is_of_transaction, tried_ms| v1::RouteObservation {
+            outcome: outcome.into(),
+            is_of_transaction,
+            tried_ms,
+            ..Default::default()
+        };
+        let refused = observed(Outcome::ClientCertificate, true, 0);
+        for (seen, expected) in [
+            (observed(Outcome::Ready, false, HOUR_MS), false),
+            (observed(Outcome::Ready, true, 1), true),
+            (observed(Outcome::Ready, false, DAY_MS), true),
+            (observed(Outcome::Unreachable, false, 1), true),
+        ] {
+            assert_eq!(is_news(&seen, Some(&refused), HOUR_MS), expected, "{seen:?}");
+        }
+    }
 
     #[test]
     fn a_route_is_probed_hourly_but_after_a_refused_login_only_daily_or_for_a_new_policy() {

@@ -67,6 +67,7 @@ pub(crate) async fn run(config: &RelayNodeConfig, services: Services, channels: 
     ));
     let mut background = JoinSet::new();
     background.spawn(call_out::answer(engine.clone(), channels.callouts));
+    background.spawn(super::tenant_test::answer(engine.clone()));
     background.spawn(addresses::announce(engine.policy.clone(), client.clone()));
     background.spawn(RouteWatch::new(engine.clone(), channels.monitoring, config.name.clone()).run());
     let mut attempts = JoinSet::new();

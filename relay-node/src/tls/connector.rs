@@ -14,7 +14,7 @@ use rustls::{
 use sealane_runtime::{
     identity,
     reload::Live,
-    server_trust::{Roots, ServerTrust, server_name},
+    server_trust::{Roots, ServerTrust, root_name, server_name},
 };
 use sealane_types::TlsFacts;
 use std::{
@@ -108,9 +108,16 @@ impl TlsConnector {
 
     /// Returns a connector that offers the first of our certificates which is valid for `name`, or the usual client
     /// certificate if `name` is empty. Returns `None` if there is no such certificate.
-    pub(crate) fn always_presenting(&self, name: &str) -> Option<Self> {
-        let usual = self.for_peers.iter().map(|live| live.current().pair()).chain(self.own.iter().map(|own| own()));
-        let mut all = usual.chain(self.listed.iter().flat_map(|listed| listed()));
+    ///
+    /// A tenant's provider trusts only public CAs. So for `is_to_tenant`, a named certificate of the listeners comes
+    /// before a private one for peers, which often has the same name.
+    pub(crate) fn always_presenting(&self, name: &str, is_to_tenant: bool) -> Option<Self> {
+        let for_peers = self.for_peers.as_ref().map(|live| live.current().pair());
+        let comes_last =
+            |pair: &Arc<CertifiedKey>| is_to_tenant && server_name(name).is_some_and(|name| !is_public(pair, name));
+        let (last, first): (Vec<_>, Vec<_>) = for_peers.into_iter().partition(comes_last);
+        let usual = first.into_iter().chain(self.own.iter().map(|own| own()));
+        let mut all = usual.chain(self.listed.iter().flat_map(|listed| listed())).chain(last);
         let chosen = match name {
             "" => all.next(),
             name => server_name(name).and_then(|name| all.find(|pair| is_valid_for(pair, &name))),
@@ -192,6 +199,7 @@ impl TlsConnector {
             facts.server_name = sni.to_owned();
         }
         facts.verification.clone_from(&evidence.verification);
+        facts.root = Some(root_name(chain).into());
         Ok((stream, facts, evidence))
     }
 
@@ -223,6 +231,11 @@ impl TlsConnector {
         config.client_auth_cert_resolver = Arc::clone(shown) as _;
         config
     }
+}
+
+fn is_public(pair: &CertifiedKey, name: ServerName<'_>) -> bool {
+    let roots = Roots::from(sealane_runtime::server_trust::built_in_roots());
+    pair.cert.split_first().is_some_and(|(own, issuers)| roots.verify(own, issuers, &[name], UnixTime::now()).is_ok())
 }
 
 fn config(versions: &[&'static SupportedProtocolVersion]) -> ClientConfig {

@@ -22,6 +22,7 @@ pub fn tls_facts(session: &CommonState) -> TlsFacts {
         server_name: String::new(),
         verification: "none".to_owned(),
         peer_certificate_sha256: certificate.map(|c| Sha256::digest(c).to_vec()).unwrap_or_default(),
+        root: None,
     }
 }
 

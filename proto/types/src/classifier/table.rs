@@ -2,7 +2,7 @@
 use super::{
     Bounce::{self, Permanent, Suppress},
     Cause::{self, *},
-    Origin, Rule,
+    Credential, Origin, Rule,
     Scope::{self, Domain, Host, Message, Recipient, Sender, SourceAddress},
     Stage::{self, Connect, Data, EndOfData, Mail, Rcpt, Unknown},
     Verdict,
@@ -144,6 +144,21 @@ pub(super) static ROWS: &[Row] = &[
     row(Policy, Recipient).words(&["policy", "policies"]),
     row(Protocol, Message).code(&["50x"]),
     row(Unavailable, Recipient).status(&["4.3.x"]),
+];
+
+/// The replies that refuse the sending relay itself, whatever the message. They count only on a route that the site
+/// has configured, where an operator can correct the cause. docs/reference/delivery.md names the sources.
+#[rustfmt::skip]
+pub(super) static RELAY_REFUSALS: &[(Credential, Row)] = &[
+    // No connector of Exchange Online has recognised the relay by its certificate or its address.
+    (Credential::Certificate, row(Login, Host).status(&["5.7.51", "5.7.64"])),
+    // Google's SMTP relay service has not recognised it by its address or its login.
+    (Credential::Login, row(Login, Host).status(&["5.7.0", "5.7.1"]).words(&["invalid credentials for relay"])),
+    // RFC 4954 section 6, and Exchange Online.
+    (Credential::Login, row(Login, Host).code(&["534", "535", "538"])),
+    (Credential::Login, row(Login, Host).status(&["5.7.57", "5.7.139"]).words(&["*authenticat*"])),
+    // SendGrid.
+    (Credential::Login, row(Login, Host).code(&["550"]).words(&["unauthenticated senders not allowed"])),
 ];
 
 /// A rule, with the conditions that only built-in rules have.

@@ -32,7 +32,7 @@ fn assert_verdicts(host: &str, rows: &[(Stage, &str, &str, Scope)]) {
 
 #[test]
 fn every_built_in_row_is_well_formed() {
-    for row in table::ROWS {
+    for row in table::ROWS.iter().chain(table::RELAY_REFUSALS.iter().map(|(_, row)| row)) {
         let rule = &row.rule;
         assert!(rule.codes.iter().all(|code| is_code_pattern(code)), "{row:?}");
         assert!(rule.statuses.iter().all(|status| is_status_pattern(status)), "{row:?}");
@@ -265,5 +265,29 @@ fn a_login_that_a_host_refuses_is_not_a_local_error() {
         let facts = Facts { origin: Origin::Relay, host, status: Some(EnhancedStatus(4, 7, 0)), ..Facts::default() };
         let verdict = facts.verdict();
         assert_eq!((verdict.cause, verdict.scope), (cause, Scope::Message));
+    }
+}
+
+/// The texts are those of the vendors' pages, as Sisimai quotes them.
+#[test]
+fn only_known_replies_refuse_the_relay_itself() {
+    use Credential::{Certificate, Login};
+    for (line, expected) in [
+        ("550 5.7.51 TenantInboundAttribution; Rejecting. Recipient has a partner connector", Some(Certificate)),
+        ("550 5.7.64 TenantAttribution; Relay Access Denied", Some(Certificate)),
+        ("550 5.7.57 SMTP; Client was not authenticated to send anonymous mail during MAIL FROM", Some(Login)),
+        ("550 5.7.0 Mail relay denied [192.0.2.1]. Invalid credentials for\nrelay for one of the domains", Some(Login)),
+        ("535 5.7.8 Username and Password not accepted", Some(Login)),
+        ("550 Unauthenticated senders not allowed", Some(Login)),
+        ("550 5.7.1 RESOLVER.RST.AuthRequired; authentication required", None),
+        ("550 5.7.60 SMTP; Client does not have permissions to send as this sender", None),
+        ("550 5.7.68 TenantInboundAttribution; Direct Send not allowed for this organization", None),
+        ("554 5.7.1 <a@b.example>: Relay access denied", None),
+        ("550 5.7.1 <\"invalid credentials for relay\"@b.example>: Recipient address rejected", None),
+        ("550 5.7.511 Access denied, banned sender", None),
+    ] {
+        let facts = reply(Rcpt, line);
+        let reply = Reply { code: line[..3].parse().expect("a code"), enhanced: facts.status, text: facts.text.into() };
+        assert_eq!(Credential::refused_by(&reply), expected, "{line}");
     }
 }

@@ -14,11 +14,11 @@ use crate::{
             connect::Requirement,
             connection::Connection,
             converse::{Broken, Content, Ending, Request},
-            extensions,
+            extensions, login,
             pool::PoolKey,
         },
     },
-    queue::lease::{ControlPlane, Envelope, HopFailure, Lease, LeaseClock, RecipientOutcome},
+    queue::lease::{ControlPlane, Envelope, HopFailure, Lease, LeaseClock, OutcomeKind, RecipientOutcome},
     resolve::Hop,
 };
 use sealane_quota::TokenKind;
@@ -175,6 +175,33 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         self.note_opening(envelope, cx.destination, hop.entry, opening);
     }
 
+    /// Returns whether the host of a configured route has refused this relay in a transaction, and defers those
+    /// recipients. The route watch learns of it, and of the first transaction on a connection that is let in.
+    fn note_transaction(
+        &self,
+        envelope: &Envelope,
+        cx: &AttemptContext<'_>,
+        hop: &Hop,
+        connection: &Connection,
+        outcomes: &mut [RecipientOutcome],
+    ) -> bool {
+        if cx.destination.entries().nth(hop.entry).is_none_or(|entry| entry.route.is_none()) {
+            return false;
+        }
+        login::defer_if_relay_is_refused(outcomes);
+        let note = |opening| self.note_opening(envelope, cx.destination, hop.entry, opening);
+        if outcomes.iter().any(|outcome| outcome.kind == OutcomeKind::Delivered) {
+            if connection.transactions() == 1 {
+                note(Opening::Admitted(connection, cx.requirements.of(hop)));
+            }
+            return false;
+        }
+        let refusal = outcomes.iter().find(|outcome| outcome.login_caused);
+        let refusal = refusal.map(|outcome| connection.with_session(HopFailure::refused(outcome.reply.clone())));
+        refusal.iter().for_each(|failure| note(Opening::NotAdmitted(failure)));
+        refusal.is_some()
+    }
+
     /// Runs one transaction with `hop`, on the `idle` connection or on a new one.
     async fn hop(
         &self,
@@ -237,6 +264,10 @@ impl<C: ControlPlane> DeliveryEngine<C> {
             let work = pin!(connection.transact(request, reused));
             run_with_permit(running, self.options.slow_message(), work).await
         };
+        let mut is_refused = false;
+        if let Ok(outcomes) | Err(Broken::HungUp(outcomes)) = &mut ended {
+            is_refused = self.note_transaction(envelope, cx, hop, &connection, outcomes);
+        }
         if let (Ok(outcomes) | Err(Broken::HungUp(outcomes)), Some(message)) = (&mut ended, message) {
             outcomes.iter_mut().for_each(|outcome| message.form.note(message.prepared, outcome));
         }
@@ -248,7 +279,11 @@ impl<C: ControlPlane> DeliveryEngine<C> {
                         account::unsigned(message.lease, cause, &outcomes, &self.metrics);
                     }
                 }
-                self.keep_or_retire(cx, key, connection);
+                if is_refused {
+                    self.pool.retire(connection);
+                } else {
+                    self.keep_or_retire(cx, key, connection);
+                }
                 Ok(outcomes)
             }
             Err(Broken::Stale) => Err(HopEnd::Stale),

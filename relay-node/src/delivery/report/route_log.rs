@@ -6,7 +6,7 @@ use crate::{
 };
 use sealane_policy::{Destination, PolicySnapshot, route_name};
 use sealane_runtime::world;
-use sealane_types::{DomainName, sanitize};
+use sealane_types::{DAY_MS, DomainName, classifier::Credential, sanitize};
 use sealane_wire::v1::{self, route_observation::Outcome};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,13 +18,17 @@ const FAILING_DOMAINS: usize = 5;
 /// Maximum length of the text of a failure, in bytes.
 const MAX_FAILURE_BYTES: usize = 400;
 
-/// The result of one attempt to open a session.
+/// The result of one attempt to open a session, or of the first transaction in it.
 #[derive(Clone, Copy)]
 pub(crate) enum Opening<'a> {
     Ready(&'a Connection, Option<&'a Requirement>),
     /// The entry has no host that can be tried.
     Unresolved(&'a HopFailure),
     Failed(&'a HopFailure),
+    /// The server has accepted a recipient.
+    Admitted(&'a Connection, Option<&'a Requirement>),
+    /// The server has refused this relay's certificate or login, although it had opened the session.
+    NotAdmitted(&'a HopFailure),
 }
 
 #[derive(Debug, Default)]
@@ -52,7 +56,10 @@ impl RouteLog {
         if let Some(route) = policy.watched_routes().get(&name) {
             let document = route.document.clone();
             let observation = v1::RouteObservation { document, policy_revision: policy.revision(), ..observe(opening) };
-            self.lock().by_name.insert(name, observation);
+            let by_name = &mut self.lock().by_name;
+            if !by_name.get(&name).is_some_and(|earlier| is_silent_on(&observation, earlier)) {
+                by_name.insert(name, observation);
+            }
         }
     }
 
@@ -60,11 +67,11 @@ impl RouteLog {
     fn note_mx_hosts(&self, envelope: &Envelope, opening: Opening<'_>) {
         let mut latest = self.lock();
         let observation = match opening {
-            Opening::Ready(..) => {
+            Opening::Ready(..) | Opening::Admitted(..) => {
                 latest.failing_domains.clear();
                 v1::RouteObservation { outcome: Outcome::Ready.into(), tried_ms: world::now_ms(), ..Default::default() }
             }
-            Opening::Unresolved(failure) | Opening::Failed(failure) => {
+            Opening::Unresolved(failure) | Opening::Failed(failure) | Opening::NotAdmitted(failure) => {
                 // Retries and bounces gather at dead domains, so only the first attempt of a submission counts.
                 let is_fresh = envelope.attempt() == 1 && !envelope.submitter.is_empty();
                 if is_fresh && failure.kind == OutcomeKind::Deferred && latest.failing_domains.len() < FAILING_DOMAINS {
@@ -85,10 +92,21 @@ impl RouteLog {
     }
 }
 
+/// Whether `seen` is only an open session, and so says nothing of what a transaction has shown `earlier`. After a day
+/// it counts, so that a route without mail does not fail for ever.
+pub(crate) fn is_silent_on(seen: &v1::RouteObservation, earlier: &v1::RouteObservation) -> bool {
+    let is_only_open = seen.outcome() == Outcome::Ready && !seen.is_of_transaction;
+    is_only_open && earlier.is_of_transaction && seen.tried_ms.abs_diff(earlier.tried_ms) < DAY_MS
+}
+
 fn observe(opening: Opening<'_>) -> v1::RouteObservation {
     let mut observation = v1::RouteObservation { tried_ms: world::now_ms(), ..Default::default() };
     let (outcome, failure) = match opening {
-        Opening::Ready(connection, requirement) => {
+        Opening::NotAdmitted(failure) => match Credential::refused_by(&failure.reply) {
+            Some(Credential::Certificate) => (Outcome::ClientCertificate, Some(failure)),
+            _ => (Outcome::Login, Some(failure)),
+        },
+        Opening::Ready(connection, requirement) | Opening::Admitted(connection, requirement) => {
             let checks = requirement.map(|requirement| requirement.decision.checks);
             observation.certificate = connection.certificate_validity();
             observation.needs_valid_certificate = checks.is_some_and(|c| c.webpki || c.secure || c.peer);
@@ -101,6 +119,7 @@ fn observe(opening: Opening<'_>) -> v1::RouteObservation {
         Opening::Failed(failure) => (Outcome::Refused, Some(failure)),
     };
     observation.set_outcome(outcome);
+    observation.is_of_transaction = matches!(opening, Opening::Admitted(..) | Opening::NotAdmitted(_));
     observation.failure = failure.map(|f| sanitize(f.describe().as_bytes(), MAX_FAILURE_BYTES)).unwrap_or_default();
     observation
 }

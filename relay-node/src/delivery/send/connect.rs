@@ -43,6 +43,7 @@ pub(crate) struct Requirement {
     pub(crate) reported: ReportedPolicy,
     /// The `clientCertificate` of the route.
     client_certificate: Option<String>,
+    is_to_tenant: bool,
     /// Whether a host that drops our ClientHello gets it all the same.
     keeps_post_quantum: bool,
     /// A hash that identifies the requirement. A pooled connection is reused only under the same
@@ -67,6 +68,7 @@ impl Requirements {
         };
         let tls = &entry.tls;
         let client_certificate = entry.route.as_ref().and_then(|route| route.client_certificate.as_ref());
+        let is_to_tenant = entry.route.as_ref().is_some_and(|route| route.to_tenant);
         let by_policy = facts::certificate_requirement(tls, name)
             .map_err(|e| HopFailure::own((4, 7, 5), e.to_string()).tls_caused())?;
         let mut all = BTreeMap::new();
@@ -94,13 +96,14 @@ impl Requirements {
             let asked = [dane, webpki, secure, fingerprint, peer, decision.require_tls, tls.keeps_post_quantum];
             key.update(asked.map(u8::from));
             if let Some(name) = client_certificate {
-                key.update(format!("as {name}"));
+                key.update(format!("as {name} {is_to_tenant}"));
             }
             let requirement = Requirement {
                 decision,
                 certificate,
                 reported: resolved.reported(&host.1),
                 client_certificate: client_certificate.cloned(),
+                is_to_tenant,
                 keeps_post_quantum: tls.keeps_post_quantum,
                 key: key.finalize().into(),
             };
@@ -271,7 +274,7 @@ impl Connector {
         let missing = || {
             HopFailure::own((4, 3, 5), format!("the relay node has no certificate for {name}, which the route names"))
         };
-        tls.always_presenting(name).map(Cow::Owned).ok_or_else(|| Box::new(missing()))
+        tls.always_presenting(name, requirement.is_to_tenant).map(Cow::Owned).ok_or_else(|| Box::new(missing()))
     }
 
     async fn tcp(&self, hop: &Hop, address: SocketAddr) -> Result<TcpStream, HopFailure> {

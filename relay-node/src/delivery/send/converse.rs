@@ -70,6 +70,7 @@ pub(crate) enum Broken {
 
 /// The result of sending or reading the content of a message.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "it is returned once for each message, and never stored")]
 pub(crate) enum Ending {
     Sent,
     /// The connection failed.

@@ -1,11 +1,11 @@
-//! Authentication at the hosts of static routes: backoff after rejected credentials, and error
-//! messages for the operator.
+//! Authentication at the hosts of static routes: backoff after rejected credentials, the replies that
+//! refuse the relay itself, and error messages for the operator.
 use crate::{
-    queue::lease::{HopFailure, Lease, RecipientOutcome},
+    queue::lease::{HopFailure, Lease, OutcomeKind, RecipientOutcome},
     resolve::Hop,
 };
 use sealane_policy::PolicySnapshot;
-use sealane_types::Reply;
+use sealane_types::{Reply, classifier::Credential};
 use sealane_wire::v1;
 use std::{
     collections::HashMap,
@@ -73,6 +73,17 @@ impl RefusedLogins {
     }
 }
 
+/// Defers the recipients whose reply refuses this relay's certificate or login, because neither they nor the message
+/// are at fault.
+pub(crate) fn defer_if_relay_is_refused(outcomes: &mut [RecipientOutcome]) {
+    let is_refusal =
+        |o: &&mut RecipientOutcome| o.kind != OutcomeKind::Delivered && Credential::refused_by(&o.reply).is_some();
+    for outcome in outcomes.iter_mut().filter(is_refusal) {
+        outcome.kind = OutcomeKind::Deferred;
+        outcome.login_caused = true;
+    }
+}
+
 /// Rewrites the replies of authentication failures, so that they tell the operator which policy
 /// field to fix and then quote the server.
 pub(crate) fn explain(outcomes: &mut [RecipientOutcome], policy: &PolicySnapshot, lease: &Lease) {
@@ -103,6 +114,11 @@ pub(crate) fn explain(outcomes: &mut [RecipientOutcome], policy: &PolicySnapshot
             // There was no common mechanism or no access token, so the host never saw any
             // credentials.
             format!("cannot log in at {host}: {}", reply.text)
+        } else if Credential::refused_by(reply) == Some(Credential::Certificate) {
+            format!(
+                "{host} does not recognise our certificate or address: correct its connector, or \
+                 route.clientCertificate in {document}; it said: {reply}"
+            )
         } else if has_login(host) {
             format!("{host} does not take our login: correct route.login in {document}; it said: {reply}")
         } else {

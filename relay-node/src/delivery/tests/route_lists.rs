@@ -266,3 +266,30 @@ async fn a_rejection_is_a_deferral_while_the_login_of_an_earlier_entry_fails() {
     assert_eq!((outcome.kind, outcome.login_caused), (Deferred, true));
     assert_eq!(second.seen(|s| s.connections), 1);
 }
+
+#[tokio::test]
+async fn a_route_that_refuses_our_certificate_defers_mail_and_callouts_and_an_mx_host_does_not() {
+    use crate::queue::callout::CalloutResult;
+    use sealane_wire::v1::{route_observation, tested_recipient};
+    let (authority, certificate) = valid();
+    let mut script = Script::good(StartTls::Good(certificate));
+    script.rcpt = |to| {
+        if to.contains("eve") { "550 5.7.1 not from you" } else { "550 5.7.51 TenantInboundAttribution; Rejecting" }
+    };
+    let (servers, bench) = list(&authority, vec![script]).await;
+    let outcomes = bench.deliver(lease(&[BOB, "eve@dest.example"])).await;
+    let of = |number| outcomes.iter().find(|outcome| outcome.number == number).unwrap();
+    assert_eq!((of(0).kind, of(0).login_caused, of(1).kind), (Deferred, true, Failed));
+    let mailbox = sealane_types::Mailbox::parse(BOB).unwrap();
+    assert!(
+        matches!(bench.engine.call_out(mailbox.clone()).await, CalloutResult::Unknown(why) if why.contains("5.7.51"))
+    );
+    let tested = bench.engine.test_recipient(&mailbox).await;
+    assert_eq!(tested.outcome(), tested_recipient::Outcome::RelayRefused);
+    let observed = Vec::from_iter(bench.engine.route_log.take().values().map(|route| route.outcome()));
+    assert_eq!(observed, [route_observation::Outcome::ClientCertificate]);
+
+    let dns = dns_server(|_, kind| Ok(Vec::from_iter((kind == RecordType::A).then(|| ip("127.0.0.1")))));
+    let bench = by_dns(dns.await, servers[0].address.port(), &authority).build();
+    assert_eq!(bench.deliver(lease(&[BOB])).await[0].kind, Failed);
+}

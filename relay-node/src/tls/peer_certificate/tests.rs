@@ -101,3 +101,18 @@ fn each_certificate_that_excludes_clients_causes_one_warning() {
         assert!(!warning.is_due(&pair));
     }
 }
+
+#[tokio::test]
+async fn a_tenant_gets_the_named_certificate_of_the_listeners_before_a_private_one_for_peers() {
+    let pki = Pki::new();
+    // The server refuses the first, and so shows which one it has got.
+    let [of_listeners, for_peers] =
+        [("server", ServerAuth), ("client", ClientAuth)].map(|(n, usage)| pki.issue(n, &[usage]));
+    let tls = TlsConnector::with_roots(pki.ca.roots.clone()).presenting_to_peers(Some(for_peers));
+    let tls = tls.presenting(Arc::new(move || of_listeners.current().pair()));
+    let secure = CertificateRequirement::secure(&[], "", HOST).unwrap();
+    for (name, is_to_tenant, is_for_peers) in [(HOST, true, false), (HOST, false, true), ("", true, true)] {
+        let shown = pki.ask_openssl(&tls.always_presenting(name, is_to_tenant).unwrap(), &secure).await;
+        assert_eq!(shown.is_ok(), is_for_peers, "{name} {is_to_tenant}");
+    }
+}
