@@ -3,6 +3,7 @@
 import email
 import email.policy
 import smtplib
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from harness import arc, mail, pickup, process, smime, tenants, wait
@@ -88,6 +89,16 @@ def test_the_tenants_own_mail_is_signed_and_its_bounces_are_relayed(clinic):
     for sender, recipient in [(ANN, "one@far.example"), ("", "two@far.example")]:
         assert arc.is_signed(clinic.cluster, clinic.send("clinic", sender, recipient)) == bool(sender)
         assert "microsoft-365" in clinic.record(recipient)[1]
+
+
+def test_doctor_tries_the_tenant_and_names_no_address(clinic):
+    with ThreadPoolExecutor() as pool:
+        doctor = pool.submit(clinic.cluster.sealane, "doctor", "--tenant", ANN, "--wait", "30s", check=False)
+        wait.until("the end of the test", lambda: clinic.send("clinic", ANN, "trial@far.example") and doctor.done())
+    report = doctor.result().stdout
+    for words in ("its chain ends at", "lets this relay in", "counts as written in the tenant", "AuthAs: internal"):
+        assert words in report, report
+    assert "FAIL" not in report and ANN not in report and tenants.CLINIC not in report
 
 
 def test_a_forgery_that_the_tenant_forwards_is_not_signed(clinic):

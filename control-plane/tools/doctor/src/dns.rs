@@ -31,6 +31,25 @@ pub(super) async fn query(resolver: &Resolver, name: &str, kind: RecordType) -> 
     }
 }
 
+/// Looks up the host at which Microsoft 365 receives the mail of `domain`: its present MX host if that is one of
+/// Microsoft's, or else `derived` if that has an address. A name under `mx.microsoft` cannot be derived.
+pub async fn microsoft_host(name_server: Option<SocketAddr>, domain: &str, derived: Option<&str>) -> Option<String> {
+    let resolver = resolver(name_server).ok()?;
+    let look_ups = async {
+        let records = query(&resolver, domain, RecordType::MX).await.unwrap_or_default();
+        let exchanges = records.iter().filter_map(|data| match data {
+            RData::MX(mx) => Some((mx.preference, mx.exchange.to_ascii().trim_end_matches('.').to_ascii_lowercase())),
+            _ => None,
+        });
+        if let Some((_, host)) = exchanges.filter(|(_, host)| sealane_policy::is_microsoft_host(host)).min() {
+            return Some(host);
+        }
+        let addresses = query(&resolver, derived?, RecordType::A).await.ok()?;
+        derived.filter(|_| !addresses.is_empty()).map(str::to_owned)
+    };
+    tokio::time::timeout(DEADLINE, Box::pin(look_ups)).await.ok()?
+}
+
 /// The DNS records of the relay's host name.
 #[derive(Debug, Default)]
 struct Host {
@@ -241,6 +260,27 @@ fn evaluate_domain(domain: &Domain, hostname: Option<&str>) -> Vec<Finding> {
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
+
+    /// The form of the new host is that of Microsoft's example in "How SMTP DANE works".
+    #[tokio::test]
+    async fn the_host_at_microsoft_is_the_present_mx_host_or_a_derived_name_that_exists() {
+        use sealane_next_hop::testing::{dns_server, ip, mx};
+        const OLD: &str = "old-example.mail.protection.outlook.com";
+        let server = dns_server(|name, kind| {
+            Ok(match (name, kind) {
+                ("new.example", RecordType::MX) => vec![mx(0, "gw.example."), mx(9, "new-example.o-v1.mx.microsoft.")],
+                (_, RecordType::MX) => vec![mx(0, "gw.example.")],
+                (OLD, RecordType::A) => vec![ip("192.0.2.1")],
+                _ => Vec::new(),
+            })
+        });
+        let server = Some(server.await);
+        for (domain, expected) in [("new", Some("new-example.o-v1.mx.microsoft")), ("old", Some(OLD)), ("moved", None)]
+        {
+            let derived = format!("{domain}-example.mail.protection.outlook.com");
+            assert_eq!(microsoft_host(server, &format!("{domain}.example"), Some(&derived)).await.as_deref(), expected);
+        }
+    }
     use crate::Severity;
 
     fn severities(found: &[Finding]) -> Vec<Severity> {

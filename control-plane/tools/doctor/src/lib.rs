@@ -5,6 +5,7 @@
 //! - [`check_dns`] checks the records of the relays' hosts and of all domains.
 //! - [`check_senders`] evaluates those records as a receiver of our mail would.
 //! - [`compare_records`] sets each record that one domain needs beside what is published.
+//! - [`TenantTest`] lets the relays try a tenant of Microsoft 365 or Google Workspace.
 //! - [`notices`] decides who is told of which finding.
 //!
 //! A check does not fail: what it cannot find out is a [`Finding`] too. None needs a quorum, and
@@ -42,6 +43,7 @@ pub mod runbook;
 mod senders;
 mod stale_policy;
 mod suppression;
+mod tenant_test;
 mod timestamps;
 mod webhooks;
 mod zones;
@@ -50,12 +52,13 @@ pub use acme::check as check_acme;
 pub use cluster::{ClusterReport, check as check_cluster, lost_volume_key, no_cluster};
 pub use comparison::{Comparison, Verdict, compare_records};
 pub use dmarc::{check as check_dmarc, name_sources, own_addresses};
-pub use dns::check as check_dns;
+pub use dns::{check as check_dns, microsoft_host};
 pub use finding::{Concern, Finding, Severity, advise, fail, local, messages_are, ok, under, warn};
 pub use moved::moved_node;
 pub use next_hops::socket_paths;
 pub use relay_health::{check as check_relay_health, hook_failure};
 pub use senders::check as check_senders;
+pub use tenant_test::TenantTest;
 
 use sealane_admin_client::acme::Usage;
 use sealane_cluster_admin::Cluster;

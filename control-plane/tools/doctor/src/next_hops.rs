@@ -56,6 +56,10 @@ fn finding(name: &str, route: &v1::RouteObservation, now_ms: u64) -> Option<Find
             ("does not meet the TLS level", "repair its TLS setup, or correct `tls` of the Destination".into())
         }
         Outcome::Login => ("refuses our login", format!("correct route.login in {document} with sealane policy apply")),
+        Outcome::ClientCertificate => (
+            "does not recognise our certificate or address",
+            format!("correct the connector at the provider, or route.clientCertificate in {document}"),
+        ),
         Outcome::Refused => ("refuses the session", "read the log of that server".into()),
     };
     Some(warn(SUBJECT, format!("{document}: {place} {what}\n{failure}"), help).about(instance).under(runbook::ROUTE))

@@ -31,6 +31,7 @@ pub(super) async fn fetch(cluster: &Cluster) -> Vec<v1::RelayReport> {
 pub fn check(reports: &[v1::RelayReport]) -> Vec<Finding> {
     let mut all = dnssec(reports);
     all.extend(under(runbook::SERVICE, [directories(reports), hooks(reports), callouts(reports)].concat()));
+    all.extend(under(runbook::TENANT, untrusted_providers(reports)));
     all
 }
 
@@ -104,6 +105,22 @@ pub(super) fn issuers(reports: &[v1::RelayReport]) -> Vec<Finding> {
         warn("token issuer", text, "repair the issuer's server, or correct `login.issuers.keys`").about(issuer)
     };
     at_most(MAX_LISTED_FAILURES, by_issuer.into_values().map(finding))
+}
+
+fn untrusted_providers(reports: &[v1::RelayReport]) -> Vec<Finding> {
+    let providers = reports.iter().filter_map(|report| report.untrusted_provider.as_ref());
+    let roots: BTreeMap<_, _> = providers.map(|provider| (&provider.submitter, &provider.root)).collect();
+    let finding = |(submitter, root): (&String, &String)| {
+        let document = format!("Submitter/{}", printable(submitter));
+        let text = format!(
+            "{document}: outgoing mail is deferred, because the certificate of a host in the provider's networks does \
+             not verify. Its chain ends at {:?}",
+            printable(root)
+        );
+        let help = "if the provider documents that root, add it to trustedCas of the relay nodes within a day";
+        warn("tenant", text, help).about(document)
+    };
+    at_most(MAX_LISTED_FAILURES, roots.into_iter().map(finding))
 }
 
 fn callouts(reports: &[v1::RelayReport]) -> Vec<Finding> {

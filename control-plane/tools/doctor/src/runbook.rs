@@ -38,6 +38,7 @@ anchors! {
     ROUTE_CERTIFICATE = "the-certificate-of-a-next-hop-expires",
     SERVICE = "a-hook-a-directory-or-a-callout-fails",
     SPOOL = "mail-waits-in-the-spool",
+    TENANT = "the-certificate-of-a-tenants-provider-does-not-verify",
     WEBHOOK = "a-webhook-fails",
 }
 
@@ -46,8 +47,9 @@ mod tests {
     #[test]
     fn findings_name_sections_of_the_manual_and_each_alert_has_its_own() {
         let headings = include_str!("../../../../docs/trouble.md").lines().filter(|line| line.starts_with('#'));
-        let anchor =
-            |heading: &str| heading.trim_start_matches(['#', ' ']).to_lowercase().replace(',', "").replace(' ', "-");
+        let anchor = |heading: &str| {
+            heading.trim_start_matches(['#', ' ']).to_lowercase().replace([',', '\''], "").replace(' ', "-")
+        };
         let sections: Vec<String> = headings.map(anchor).collect();
         let alerts = include_str!("../../../../charts/sealane/monitoring/alerts.yaml");
         let of_alerts =

@@ -8,6 +8,7 @@
 //! These checks only warn. They assume that the reverse-path and From have the same domain.
 mod addresses;
 mod domain;
+mod ehlo;
 mod requirements;
 mod sources;
 #[cfg(test)]
@@ -27,7 +28,7 @@ use sealane_mail_checks::Preflight;
 use sealane_policy::PolicySnapshot;
 use sealane_wire::v1;
 use sources::{Sources, sending_domains};
-use std::net::SocketAddr;
+use std::{collections::BTreeMap, net::SocketAddr};
 use tokio::time::Instant;
 
 const SUBJECT: &str = "outgoing mail";
@@ -82,11 +83,21 @@ pub async fn check(
     for domain in &domains {
         pending.push(domain.check(preflight, &addresses).boxed());
     }
-    let checked: Vec<_> = run_until(deadline, pending).await.into_iter().flatten().collect();
+    let mut of_hosts = Vec::new();
+    if ehlo::is_forwarding(policy) && names.len() <= MAX_DOMAINS {
+        let known = domains.iter().flat_map(|domain| addresses.of(&domain.sources).known);
+        let hosts: BTreeMap<_, _> = known.map(|(address, name)| (name, address)).collect();
+        for (name, address) in hosts.into_iter().filter(|(name, _)| !name.is_empty()) {
+            of_hosts.push(ehlo::check(preflight, name, address, &names).boxed());
+        }
+    }
+    let (checked, of_hosts) = tokio::join!(run_until(deadline, pending), run_until(deadline, of_hosts));
+    let checked: Vec<_> = checked.into_iter().flatten().collect();
 
     let skipped = names.len() - checked.len();
     let mut all = addresses.findings();
     all.extend(checked.into_iter().flatten());
+    all.extend(of_hosts.into_iter().flatten().flatten());
     if skipped > 0 {
         let seconds = DEADLINE.as_secs();
         let help = format!("at most {MAX_DOMAINS} are evaluated, for at most {seconds} seconds");

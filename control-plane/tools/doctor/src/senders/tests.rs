@@ -277,3 +277,29 @@ async fn domains_and_sources_beyond_the_limits_are_counted() {
     found.show(Warn, "not checked: 7 of the sources");
     found.lack("are met");
 }
+
+#[tokio::test]
+async fn spf_for_the_ehlo_name_is_advised_only_where_a_forwarded_forgery_cannot_align() {
+    const TENANT: &str = "kind: Submitter\nname: t\nsenders: '@a.example'\n\
+                          tenant: { provider: microsoft-365, id: 3f2c1b7e-0a4d-4c58-9e61-7b2d8f0c5a13 }";
+    for (host, dmarc, has_record, expected) in [
+        ("mx.a.example", "", false, ""),
+        ("mx.a.example", "aspf=s", false, ""),
+        ("mx.a.example", "", true, "lets a forgery from <> that we forward pass DMARC for a.example"),
+        ("mx.a.example", "aspf=s", true, ""),
+        ("mx.hoster.example", "", false, "publish: mx.hoster.example. TXT"),
+        ("mx.hoster.example", "", true, ""),
+    ] {
+        let mut site = Site::new(TENANT);
+        site.hosts[0].name = host.into();
+        site.zone = records(&site.hosts, &domains(&site.policy), &site.policy.documents, today());
+        assert!(site.zone.iter().all(|r| r.purpose != Purpose::Spf || !r.name.starts_with("mx.")));
+        site.replace(Purpose::Dmarc, &format!("v=DMARC1; p=reject; {dmarc}"));
+        if has_record {
+            site.publish(host, Data::Txt("v=spf1 a -all".into()));
+        }
+        let Findings(all) = site.check().await;
+        let found: String = all.iter().filter(|f| f.subject == host && f.text.contains("SPF")).map(line).collect();
+        assert!(found.contains(expected) && found.is_empty() == expected.is_empty(), "{host} {dmarc}: {found}");
+    }
+}

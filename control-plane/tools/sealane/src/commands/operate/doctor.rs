@@ -11,6 +11,7 @@ mod report;
 mod sockets;
 mod spool;
 mod telemetry;
+mod tenant;
 
 use crate::{
     Connection, Output,
@@ -32,6 +33,8 @@ use std::{net::SocketAddr, path::PathBuf};
 pub(crate) struct DoctorArgs {
     #[command(flatten)]
     checks: CheckArgs,
+    #[command(flatten)]
+    tenant: tenant::TenantArgs,
     /// Exit with 1 on a warning too.
     #[arg(long)]
     strict: bool,
@@ -71,7 +74,10 @@ pub(crate) async fn run(args: &DoctorArgs, connection: &Connection, output: Outp
     } else {
         connection
     };
-    Box::pin(examine(&args.checks, connection, &mut all)).await;
+    match &args.tenant.tenant {
+        Some(mailbox) => Box::pin(tenant::test(mailbox, args.tenant.wait.0, connection, &mut all)).await?,
+        None => drop(Box::pin(examine(&args.checks, connection, &mut all)).await),
+    }
     all.finish(if args.strict { Severity::Warn } else { Severity::Fail })
 }
 

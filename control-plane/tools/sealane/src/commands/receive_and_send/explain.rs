@@ -124,7 +124,7 @@ fn resolver(args: &DestinationArgs, connection: &Connection) -> anyhow::Result<R
     Resolver::new(options).context("name servers")
 }
 
-async fn policy_in_force(connection: &Connection) -> anyhow::Result<PolicySnapshot> {
+pub(crate) async fn policy_in_force(connection: &Connection) -> anyhow::Result<PolicySnapshot> {
     let set = connection
         .first(|c| async move {
             let mut client = PolicyClient::new(c).max_decoding_message_size(MAX_RESPONSE_BYTES);

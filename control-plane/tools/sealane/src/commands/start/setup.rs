@@ -41,9 +41,10 @@ use own_cluster::PolicyFile;
 use plan::{FirstPolicy, Machine, POLICY};
 use rand::Rng;
 use restore::SavedMachine;
+use rustls::{client::verify_server_name, server::ParsedCertificate};
 use sealane_config::relay::RelayNodeConfig;
 use sealane_dns_records::{Purpose, Record};
-use sealane_runtime::{identity::Role, pem::PemFile};
+use sealane_runtime::{identity::Role, pem::PemFile, server_trust::server_name};
 use sealane_types::DomainName;
 use sealane_wire::v1;
 use shared_settings::{Fields, SharedSettings};
@@ -266,7 +267,16 @@ fn first_policy(args: &SetupArgs, machine: &Machine, domains: Vec<String>, tenan
         tenant,
         submitter: args.submitter.clone(),
         mta_sts_mx: machine.acme.as_ref().map(|_| machine.hostname.clone()),
+        certified_name: Some(machine.hostname.clone())
+            .filter(|name| args.certificate.as_deref().is_none_or(|file| is_valid_for(file, name))),
     }
+}
+
+fn is_valid_for(certificate: &Path, host: &str) -> bool {
+    let (Ok(own), Some(name)) = (x509::first(certificate), server_name(host)) else {
+        return false;
+    };
+    ParsedCertificate::try_from(&own).is_ok_and(|own| verify_server_name(&own, &name).is_ok())
 }
 
 /// Returns all files for the machine that bootstraps a new cluster.
@@ -356,7 +366,9 @@ pub(crate) async fn run(args: SetupArgs, connection: &Connection, output: Output
     let hostname = hostname(args.hostname.as_deref(), saved.as_ref())?;
     let domains = args.domain.iter().map(|d| full_name("--domain", d)).collect::<anyhow::Result<Vec<_>>>()?;
     args.route.as_deref().map(split_route).transpose()?;
-    let tenant = args.tenant.settings(&domains, args.route.as_deref())?;
+    // Another root may be for another machine, whose DNS is not ours.
+    let found = if args.root.is_none() { args.tenant.look_up(&domains, args.route.as_deref()).await } else { None };
+    let tenant = args.tenant.settings(&domains, args.route.as_deref(), found)?;
     // A mistake in the file is reported before the machine is changed.
     let own_policy = args.policy.as_deref().map(PolicyFile::read).transpose()?;
     let addresses = machine::addresses();

@@ -271,6 +271,8 @@ pub(crate) struct FirstPolicy {
     pub(crate) submitter: String,
     /// The MX host of the domains' MTA-STS policies, if they get one.
     pub(crate) mta_sts_mx: Option<String>,
+    /// The relay's host name, if its certificate is valid for that.
+    pub(crate) certified_name: Option<String>,
 }
 
 impl FirstPolicy {
@@ -308,7 +310,7 @@ impl FirstPolicy {
             let (recipients, route) = match &self.tenant {
                 Some(tenant) => (
                     "# The tenant is asked, so that unknown recipients cause no bounces.\nrecipients: ask",
-                    tenant.route(domain),
+                    tenant.route(domain, self.certified_name.as_deref()),
                 ),
                 None => (
                     "# Better a list, such as [ann, bob], if your mailbox server refuses unknown ones.\n\
@@ -438,6 +440,7 @@ mod tests {
                 tenant: None,
                 submitter: "app".into(),
                 mta_sts_mx: Some("mx.example.org".into()),
+                certified_name: None,
             };
             let text = policy.text("s3cret \"with\" quotes: #");
             let documents = sealane_policy::parse_yaml(text.as_bytes(), "policy.yaml", &mut || [7; 16]);

@@ -38,11 +38,30 @@ pub(super) struct Tenant {
     /// The host at which it receives mail.
     host: String,
     port: Option<u16>,
+    /// Whether `host` is derived from the domain, and DNS has not confirmed it.
+    is_guessed: bool,
+}
+
+/// Returns the host that Microsoft has given to a domain which was added before July 2026 (MC1048624).
+fn derived_host(domain: &str) -> Option<String> {
+    (domain.is_ascii() && !domain.contains('-'))
+        .then(|| format!("{}.mail.protection.outlook.com", domain.replace('.', "-")))
 }
 
 impl TenantArgs {
-    /// Returns `None` without either option.
-    pub(super) fn settings(&self, domains: &[String], route: Option<&str>) -> anyhow::Result<Option<Tenant>> {
+    /// Looks up the host at Microsoft of the first of `domains`, unless another provider or a `route` is given.
+    pub(super) async fn look_up(&self, domains: &[String], route: Option<&str>) -> Option<String> {
+        let first = domains.first().filter(|_| self.microsoft_365.is_some() && route.is_none())?;
+        Box::pin(sealane_doctor::microsoft_host(None, first, derived_host(first).as_deref())).await
+    }
+
+    /// Returns `None` without either option. `found` is the result of [`Self::look_up`].
+    pub(super) fn settings(
+        &self,
+        domains: &[String],
+        route: Option<&str>,
+        found: Option<String>,
+    ) -> anyhow::Result<Option<Tenant>> {
         let provider = match (&self.microsoft_365, self.google_workspace) {
             (Some(id), _) => {
                 Provider::Microsoft { id: id.as_ref().map(|id| id.trim().trim_matches(['{', '}']).to_owned()) }
@@ -51,19 +70,21 @@ impl TenantArgs {
             (None, false) => return Ok(None),
         };
         let first = domains.first().context("a tenant needs --domain")?;
+        let is_guessed = self.microsoft_365.is_some() && route.is_none() && found.is_none();
         let (host, port) = match (route.map(split_route).transpose()?, &provider) {
             (Some((host, port)), _) => (host.to_owned(), port),
             (None, Provider::Google) => ("aspmx.l.google.com".to_owned(), None),
             (None, Provider::Microsoft { .. }) => {
-                ensure!(
-                    first.is_ascii() && !first.contains('-'),
-                    "the host of {first} at Microsoft cannot be derived from its name: give --route with the MX record \
-                     that the Microsoft 365 admin center shows for it"
-                );
-                (format!("{}.mail.protection.outlook.com", first.replace('.', "-")), None)
+                let host = found.or_else(|| derived_host(first)).with_context(|| {
+                    format!(
+                        "the host of {first} at Microsoft cannot be derived from its name: give --route with the MX \
+                         record that the Microsoft 365 admin center shows for it"
+                    )
+                })?;
+                (host, None)
             }
         };
-        let tenant = Tenant { provider, domains: domains.to_vec(), host, port };
+        let tenant = Tenant { provider, domains: domains.to_vec(), host, port, is_guessed };
         // The policy's own check judges the id, before any file is written.
         let parsed = sealane_policy::parse_with_passwords(tenant.submitter(), "");
         ensure!(
@@ -94,12 +115,14 @@ impl Tenant {
         list(&Vec::from_iter(self.domains.iter().map(|domain| format!("@{domain}"))))
     }
 
-    /// Returns the field `route` of a Domain document.
-    pub(super) fn route(&self, domain: &str) -> String {
+    /// Returns the field `route` of a Domain document. The relay shows its certificate for `hostname`, or else its first.
+    pub(super) fn route(&self, domain: &str, hostname: Option<&str>) -> String {
         let port = self.port.map(|port| format!("  port: {port}\n")).unwrap_or_default();
         let certificate = match self.provider {
-            Provider::Microsoft { .. } => "  clientCertificate: true\n",
-            Provider::Google => "",
+            Provider::Microsoft { .. } => {
+                format!("  clientCertificate: {}\n", hostname.map_or("true".to_owned(), quoted))
+            }
+            Provider::Google => String::new(),
         };
         format!(
             "route:\n  host: {}\n{port}  tenant: true\n{certificate}  seal: {}\n",
@@ -220,11 +243,22 @@ impl Tenant {
             ),
         };
         let numbered: String = (1..).zip(steps).map(|(number, step)| format!("\n{number}. {step}\n")).collect();
+        let host = &self.host;
+        let route = if self.is_guessed && has(host) {
+            format!(
+                "Warning: mail for the tenant goes to {host}, which DNS has not confirmed. Newer domains have\na host \
+                 under mx.microsoft. Take the MX record from the Microsoft 365 admin center, and give it with --route,\nor \
+                 correct the route in {POLICY} and apply that."
+            )
+        } else {
+            format!(
+                "Mail for the tenant goes to {host}. If the provider shows another MX record, correct the route in {POLICY}."
+            )
+        };
         format!(
-            "\nMail for the tenant goes to {}. If the provider shows another MX record, correct the route in \
-             {POLICY}.\nThe relay's certificate must be from a public CA. \
-             Also publish the records of `sealane dkim records`.\n{place}:\n{numbered}\nThen run: sealane doctor\n",
-            self.host
+            "\n{route}\nThe relay's certificate must be from a public CA. \
+             Also publish the records of `sealane dkim records`.\n{place}:\n{numbered}\nThen run: sealane doctor\n\
+             Try the tenant with: sealane doctor --tenant MAILBOX\n"
         )
     }
 
@@ -295,7 +329,7 @@ mod tests {
             microsoft_365: (option != "google").then(|| Some(option.to_owned()).filter(|id| !id.is_empty())),
             google_workspace: option == "google",
         };
-        Ok(args.settings(&[domain.to_owned(), "example.net".to_owned()], None)?.unwrap())
+        Ok(args.settings(&[domain.to_owned(), "example.net".to_owned()], None, None)?.unwrap())
     }
 
     #[test]
@@ -308,6 +342,7 @@ mod tests {
                 tenant: Some(tenant.clone()),
                 submitter: "app".into(),
                 mta_sts_mx: None,
+                certified_name: Some("mx.example.org".into()),
             };
             let text = first.text("password");
             let documents = parse_with_passwords(&text, "f").unwrap().0;
@@ -318,6 +353,9 @@ mod tests {
             let steps = tenant.steps("mx.example.org", &text);
             let secret = quoted_after(SECRET_PREFIX, &text);
             assert!(steps.contains("close the tenant"), "{steps}");
+            let is_microsoft = option != "google";
+            assert_eq!(steps.contains("with --route"), is_microsoft, "{steps}");
+            assert_eq!(text.contains("clientCertificate: \"mx.example.org\""), is_microsoft, "{text}");
             assert_eq!(secret.is_some_and(|secret| steps.contains(&secret)), option != ID);
             assert!(tenant.steps("mx.example.org", "").contains("was kept"));
         }
