@@ -96,9 +96,9 @@ def test_doctor_tries_the_tenant_and_names_no_address(clinic):
         doctor = pool.submit(clinic.cluster.sealane, "doctor", "--tenant", ANN, "--wait", "30s", check=False)
         wait.until("the end of the test", lambda: clinic.send("clinic", ANN, "trial@far.example") and doctor.done())
     report = doctor.result().stdout
-    for words in ("its chain ends at", "lets this relay in", "counts as written in the tenant", "AuthAs: internal"):
+    for words in ("its chain ends at", "lets this relay in", "test message", "AuthAs: internal"):
         assert words in report, report
-    assert "FAIL" not in report and ANN not in report and tenants.CLINIC not in report
+    assert "forwarded" not in report and "FAIL" not in report and ANN not in report and tenants.CLINIC not in report
 
 
 def test_a_forgery_that_the_tenant_forwards_is_not_signed(clinic):

@@ -114,10 +114,11 @@ fn untrusted_providers(reports: &[v1::RelayReport]) -> Vec<Finding> {
         let document = format!("Submitter/{}", printable(submitter));
         let text = format!(
             "{document}: outgoing mail is deferred, because the certificate of a host in the provider's networks does \
-             not verify. Its chain ends at {:?}",
+             not verify. It has expired, or its root is not trusted: {:?}",
             printable(root)
         );
-        let help = "if the provider documents that root, add it to trustedCas of the relay nodes within a day";
+        let help =
+            "check the clock. If the provider documents that root and it is new, add it to trustedCas within a day";
         warn("tenant", text, help).about(document)
     };
     at_most(MAX_LISTED_FAILURES, roots.into_iter().map(finding))
@@ -132,7 +133,8 @@ fn callouts(reports: &[v1::RelayReport]) -> Vec<Finding> {
             "{document}: incoming mail is deferred, because its recipients cannot be checked\n{:?}",
             printable(cause)
         );
-        warn("callout", text, "repair the mailbox server, or list the recipients in that document").about(document)
+        warn("callout", text, "repair the mailbox server or the route, or list the recipients in that document")
+            .about(document)
     };
     at_most(MAX_LISTED_FAILURES, by_document.into_iter().map(finding))
 }

@@ -90,8 +90,8 @@ fn finding(route: &v1::FailingRoute) -> Finding {
     let host = if route.served { "the mailbox server" } else { "the next hop" };
     let (cause, step) = match route.cause() {
         Cause::Login => (
-            format!("the login at {host} failed"),
-            format!("correct route.login in {document} with sealane policy apply"),
+            format!("the login at {host} failed, or it does not recognise our certificate"),
+            format!("correct route.login in {document} with sealane policy apply, or what the failure names"),
         ),
         Cause::Unreachable => {
             (format!("{host} was unreachable"), format!("start {host}, or correct the route in {document}"))
@@ -153,9 +153,10 @@ mod tests {
     fn a_smart_host_is_one_finding_in_which_each_shard_counts_once() {
         let first = reply(1, vec![route(Cause::Login, &["a", "c", "d"], 9)]);
         let second = reply(2, vec![route(Cause::Login, &["a", "b"], 5)]);
-        let text = "4 messages are queued for a, b, c and other domains: the login at the next hop failed\n\
+        let text = "4 messages are queued for a, b, c and other domains: the login at the next hop failed, \
+                    or it does not recognise our certificate\n\
                     last failure at 1970-01-01T00:00:09Z: \"failure 9\"";
-        let help = "correct route.login in Destination/* with sealane policy apply; \
+        let help = "correct route.login in Destination/* with sealane policy apply, or what the failure names; \
                     then: sealane queue retry --all";
         let findings = evaluate(vec![first.clone(), second, first], &[]);
         assert_eq!(findings, [advise(SUBJECT, text, help).about("Destination/*").under(runbook::ROUTE)]);

@@ -5,12 +5,17 @@ use sealane_types::Mailbox;
 use sealane_wire::v1::{
     self, relay_health_client::RelayHealthClient, tested_message::Judgement, tested_recipient::Outcome,
 };
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 use tokio::time::{Instant, sleep};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// How long the nodes may refuse the test. An earlier one keeps them busy for ten seconds after its end.
+const START_TIMEOUT: Duration = Duration::from_secs(12);
 /// The time for a relay to hear of the test, to run two callouts, and to report.
 const CALLOUTS_TIMEOUT: Duration = Duration::from_secs(80);
+
+/// What each relay has found, by its name.
+type Results = BTreeMap<String, v1::TenantTestResult>;
 
 /// A test, which lasts for as long as one of its methods runs.
 #[derive(Debug)]
@@ -27,48 +32,52 @@ impl<'a> TenantTest<'a> {
 
     /// Returns what each relay has found of the route to the tenant.
     pub async fn route(&self) -> Result<Vec<Finding>, String> {
-        let is_done = |result: &v1::TenantTestResult| result.known.is_some();
-        let results = self.poll(CALLOUTS_TIMEOUT, |all| !all.is_empty() && all.iter().all(|(_, r)| is_done(r))).await?;
+        let results =
+            self.poll(CALLOUTS_TIMEOUT, |all| !all.is_empty() && all.values().all(|r| r.known.is_some())).await?;
         if results.is_empty() {
             return Err("no relay is connected".to_owned());
         }
         let findings = results.iter().flat_map(|(relay, result)| match (&result.known, &result.unknown) {
             (Some(known), Some(unknown)) => of_route(relay, known, unknown),
-            _ => vec![fail("route", format!("{relay} has not run the test"), "check that it runs this release")],
+            _ => {
+                vec![fail("route", format!("{relay} has not run the test"), "check that it runs, and has this release")]
+            }
         });
         Ok(findings.collect())
     }
 
     /// Waits for a message from the mailbox, and returns how it was judged.
     pub async fn message(&self, timeout: Duration) -> Result<Vec<Finding>, String> {
-        let results = self.poll(timeout, |all| all.iter().any(|(_, result)| !result.messages.is_empty())).await?;
-        let found = Vec::from_iter(results.iter().flat_map(|(_, result)| &result.messages).map(of_message));
+        let results = self.poll(timeout, |all| all.values().any(|result| !result.messages.is_empty())).await?;
+        let found = Vec::from_iter(results.values().flat_map(|result| &result.messages).map(of_message));
         let help =
             "check that the tenant's outbound connector leads to the relays, and that it accepts their certificate";
         Ok(if found.is_empty() { vec![fail("test message", "none has arrived in time", help)] } else { found })
     }
 
-    /// Keeps the test running until its results are `enough`, and returns them with the names of the relays.
-    async fn poll(
-        &self,
-        timeout: Duration,
-        enough: impl Fn(&[(String, v1::TenantTestResult)]) -> bool,
-    ) -> Result<Vec<(String, v1::TenantTestResult)>, String> {
+    /// Keeps the test running until the results of the connected relays are `enough`. Returns those of all relays that
+    /// were connected meanwhile.
+    async fn poll(&self, timeout: Duration, enough: impl Fn(&Results) -> bool) -> Result<Results, String> {
         let start = Instant::now();
+        let mut taken_at = start;
+        let mut all = Results::new();
         loop {
             let ask = |channel| async move { RelayHealthClient::new(channel).test_tenant(self.request.clone()).await };
             let answers = self.cluster.ask_all(NODE_TIMEOUT, ask).await;
-            if answers.replies.is_empty() {
+            if !answers.replies.is_empty() {
+                taken_at = Instant::now();
+            } else if taken_at.elapsed() >= START_TIMEOUT {
                 let cause = answers.unreached.first().map_or("", |node| &node.cause);
                 return Err(format!("no node has taken the test: {cause}"));
             }
-            let results = relay_health::fetch(self.cluster).await.into_iter().map(|report| {
+            let connected = Results::from_iter(relay_health::fetch(self.cluster).await.into_iter().map(|report| {
                 let result = report.tenant_test.filter(|result| result.id == self.request.id);
                 (printable(&report.relay), result.unwrap_or_default())
-            });
-            let results = Vec::from_iter(results);
-            if enough(&results) || start.elapsed() >= timeout {
-                return Ok(results);
+            }));
+            let is_over = enough(&connected) || start.elapsed() >= timeout;
+            all.extend(connected);
+            if is_over {
+                return Ok(all);
             }
             sleep(POLL_INTERVAL).await;
         }
@@ -79,17 +88,20 @@ fn of_route(relay: &str, known: &v1::TestedRecipient, unknown: &v1::TestedRecipi
     let at = format!("{relay} to {}", printable(&known.remote));
     let said = |recipient: &v1::TestedRecipient| format!("{:?}", printable(&recipient.reply));
     let chain = format!("its chain ends at {:?}", printable(&known.root));
-    let mut all = vec![match known.verification.strip_prefix("failed:") {
-        _ if known.verification.is_empty() => {
-            return vec![fail("route", format!("{at}: no TLS session: {}", said(known)), "correct the route's host")];
+    if known.verification.is_empty() {
+        let help = "check the route's host, and whether this relay can connect to its port";
+        return vec![fail("route", format!("{at}: no session: {}", said(known)), help)];
+    }
+    let mut all = Vec::new();
+    if let Some(why) = known.verification.strip_prefix("failed:") {
+        let help = "correct the route's host, or add that root to trustedCas if the provider documents it";
+        all.push(fail("certificate", format!("{at}: does not verify: {}; {chain}", printable(why)), help));
+        if known.outcome() == Outcome::Unspecified {
+            return all;
         }
-        Some(why) => fail(
-            "certificate",
-            format!("{at}: does not verify: {}; {chain}", printable(why)),
-            "correct the route's host, or add that root to trustedCas if the provider documents it",
-        ),
-        None => ok("certificate", format!("{at}: verifies as {}; {chain}", printable(&known.verification))),
-    }];
+    } else {
+        all.push(ok("certificate", format!("{at}: verifies as {}; {chain}", printable(&known.verification))));
+    }
     match known.outcome() {
         Outcome::RelayRefused => {
             let help = "let the inbound connector name the relay's public certificate, and route.clientCertificate too";
@@ -105,8 +117,9 @@ fn of_route(relay: &str, known: &v1::TestedRecipient, unknown: &v1::TestedRecipi
             return all;
         }
         Outcome::Rejected => {
-            let help = "name a mailbox that exists, and check that the route's host is that of this tenant";
+            let help = "check the mailbox and the route's host, unless the reply names another cause, such as a ban";
             all.push(fail("known recipient", format!("{at}: refused: {}", said(known)), help));
+            return all;
         }
         Outcome::Accepted => all.extend([
             ok(
@@ -135,7 +148,7 @@ fn of_message(message: &v1::TestedMessage) -> Finding {
     let stamps: String = message.stamps.iter().map(|stamp| format!("\n{}", printable(stamp))).collect();
     let because = |what: &str| format!("{what}, because {}{stamps}", printable(&message.reason));
     match message.judgement() {
-        Judgement::Own => ok(SUBJECT, format!("counts as written in the tenant{stamps}")),
+        Judgement::Own => ok(SUBJECT, format!("counts as the tenant's own{stamps}")),
         Judgement::AutomaticReply => ok(SUBJECT, format!("counts as an automatic reply, which gets DKIM{stamps}")),
         Judgement::Forwarded => warn(
             SUBJECT,

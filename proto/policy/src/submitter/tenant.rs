@@ -159,6 +159,11 @@ impl Tenants {
         self.0.values().any(|tenant| tenant.is_provider(client))
     }
 
+    /// Whether `address` is in the usual networks of a tenant's provider, which proves nothing.
+    pub fn has_provider_at(&self, address: IpAddr) -> bool {
+        self.0.values().flat_map(|tenant| tenant.provider.known_networks()).any(|network| network.contains(address))
+    }
+
     /// Returns a Submitter whose provider has one of these `names` in its certificate and `address` in its usual
     /// networks. That proves nothing, and only tells a fault of the provider from a stranger's claim.
     pub fn suspected_at(&self, names: &[String], address: IpAddr) -> Option<&str> {

@@ -4,6 +4,7 @@ use sealane_policy::{TenantFields, TenantOrigin};
 use sealane_types::Mailbox;
 use sealane_wire::v1::{self, tested_message::Judgement};
 use std::{
+    net::IpAddr,
     sync::{Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -79,11 +80,13 @@ impl TenantWatch {
             let provider = v1::UntrustedProvider { submitter: submitter.to_owned(), root: root.to_owned() };
             *self.lock() = Some((Instant::now(), provider));
         }
-        if client.as_provider().is_some() {
+        // Strangers forge the mailbox's address too, and would end the test.
+        let is_plausible = |address: &IpAddr| unverified.is_some() || policy.tenants().has_provider_at(*address);
+        if let Some(address) = client.as_provider().and_then(|client| client.address).filter(is_plausible) {
             self.note_message(envelope, None, || {
                 let reason = match unverified {
-                    Some((_, root)) => format!("its certificate does not verify, and the chain ends at {root:?}"),
-                    None => "it has shown no certificate with the provider's name".to_owned(),
+                    Some((_, root)) => format!("the certificate of {address} does not verify: its root is {root:?}"),
+                    None => format!("{address} has shown no certificate with the provider's name"),
                 };
                 (Judgement::NoProvider, reason)
             });

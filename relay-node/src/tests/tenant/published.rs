@@ -51,6 +51,7 @@ async fn only_the_tenants_own_mail_is_signed() {
         ("eve@far.example", CEO, connector.clone(), UNSIGNED),
         (CEO, "board@clinic.example", connector.clone(), UNSIGNED),
         ("", CEO, connector.clone(), UNSIGNED),
+        (CEO, CEO, format!("X-MS-Exchange-Message-Is-Ndr:\r\n{connector}"), UNSIGNED),
         ("", CEO, reply.clone(), SIGNED),
         ("", "board@clinic.example", reply.clone(), UNSIGNED),
         ("", CEO, reply.replace("auto-generated", "no"), UNSIGNED),
@@ -106,7 +107,9 @@ async fn a_test_has_the_stamps_and_the_judgement_of_its_mailboxs_mail_and_no_add
         (MICROSOFT, CEO, CEO, OTHER_ID.to_owned()),
         ("mail.example", CEO, CEO, ID.to_owned()),
     ] {
-        send_as(&relay, client(provider), sender, author, &fields).await;
+        send_as(&relay, client("stranger.example"), CEO, CEO, &fields).await;
+        let client = Client { address: "40.107.0.1:1".parse().unwrap(), ..client(provider) };
+        send_as(&relay, client, sender, author, &fields).await;
     }
     let result = watch.result().unwrap();
     let judgements = Vec::from_iter(result.messages.iter().map(v1::TestedMessage::judgement));

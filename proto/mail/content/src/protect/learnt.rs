@@ -61,7 +61,9 @@ pub fn learn(message: &[u8], trust: &Trust, now: u64) -> Result<(String, Certifi
         let Signature { result, reason, .. } = check_signer(&data, signer, content, context);
         fault.get_or_insert_with(|| match signer.certificate(&data.certificates).and_then(issuer_of) {
             // Outlook on the web sends no intermediate CA.
-            Some(issuer) if result == Signed::Neutral => format!("{reason}: add {issuer} to encrypt.learn.rootsPem"),
+            Some(issuer) if result == Signed::Neutral => {
+                format!("{reason}: if you trust that CA, add {issuer} to encrypt.learn.rootsPem")
+            }
             _ => reason,
         });
         result == Signed::Pass

@@ -72,7 +72,8 @@ impl TenantFields {
 
     /// A bounce quotes what a stranger has written, and goes to an address that the stranger has chosen.
     fn is_bounce(&self) -> bool {
-        let is_report = self.has(CONTENT_TYPE) && self.value(CONTENT_TYPE).is_none_or(|value| value.contains("report"));
+        let is_delivery_report = |value: &str| value.contains("/report") && !value.contains("disposition-notification");
+        let is_report = self.has(CONTENT_TYPE) && self.value(CONTENT_TYPE).is_none_or(is_delivery_report);
         (is_report || self.has(BOUNCE_FIELD)) && !mutant!(SignsTenantsBounce)
     }
 }
@@ -116,6 +117,8 @@ impl PolicySnapshot {
             Own
         } else if !tenant.is_from_connector(fields) {
             Forwarded("it comes neither from a mailbox nor from a host in connectorNetworks")
+        } else if fields.is_bounce() {
+            Forwarded("it is a bounce")
         } else if sender.mailbox().is_some_and(is_ours) && has_own_author() {
             Own
         } else {

@@ -11,7 +11,7 @@ use std::time::Duration;
 #[derive(Args, Debug)]
 pub(super) struct TenantArgs {
     /// In place of the usual checks, try the tenant that has this mailbox: the route's certificate, the connector, a
-    /// known and an unknown recipient, and then a message that you send from the mailbox. The output has no address, no
+    /// known and an unknown recipient, and then a message that you send from the mailbox. The output has no mail address, no
     /// secret and no content. It needs the role admin.
     #[arg(long, value_name = "MAILBOX", value_parser = |text: &str| Mailbox::parse(text.trim()))]
     pub(super) tenant: Option<Mailbox>,
