@@ -93,7 +93,7 @@ pub(crate) fn read_aliases(path: &Path) -> io::Result<String> {
     }
     let mut bytes = Vec::new();
     file.take(MAX_ALIASES_BYTES).read_to_end(&mut bytes)?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
+    Ok(String::from_utf8_lossy(&bytes).replace("\r\n", "\n").replace('\r', "\n"))
 }
 
 /// The `.forward` files of this machine. None is followed, because the service has no right to read home directories.
@@ -177,10 +177,10 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let list = folder.path().join("list");
         let fifo = folder.path().join("fifo");
-        fs::write(&list, "ann").unwrap();
+        fs::write(&list, "# team\rann\r\n").unwrap();
         for (mode, is_read) in [(0o644, true), (0o640, false)] {
             fs::set_permissions(&list, fs::Permissions::from_mode(mode)).unwrap();
-            assert_eq!(read_aliases(&list).is_ok(), is_read, "{mode:o}");
+            assert_eq!(read_aliases(&list).ok().as_deref(), is_read.then_some("# team\nann\n"), "{mode:o}");
         }
         nix::unistd::mkfifo(&fifo, nix::sys::stat::Mode::all()).unwrap();
         assert!(read_aliases(&fifo).is_err());
