@@ -206,7 +206,7 @@ impl Relay {
             control_plane: control_plane.clone(),
             body_budget: sealane_runtime::config::ByteSize(8 << 20),
             max_message_size: sealane_runtime::config::ByteSize(12 << 20),
-            connections: 10,
+            connections: 30,
             connections_per_address: 3,
             sessions: SessionLimits {
                 early_timeout: sealane_runtime::config::ConfigSpan(Duration::from_secs(4)),

@@ -225,6 +225,19 @@ def test_predictions_and_records_know_the_learnt_certificates(clinic, tmp_path):
     assert "revoked" in shown[0]
 
 
+def test_a_lifted_hold_ends_and_the_record_says_what_a_message_has_taught(clinic):
+    cluster, ca, joe = clinic.cluster, clinic.ca, "joe@lab.example"
+    ca.issue("joe", joe)
+    for signer, expected in [("joe", "learnt"), ("joe", "known already"), ("ann", "not learnt: the signer is not joe")]:
+        clinic.receive(joe, ca.sign(ENTITY, signer))
+        message = cluster.messages("--from", joe)[0]["id"]
+        fact = f'"learning":"{expected}'
+        wait.until(expected, lambda m=message, f=fact: f in cluster.sealane("message", "show", m).stdout)
+    with ca.hold("joe"):
+        wait.until("the hold", lambda: not ca.decrypt(clinic.write(joe), "joe"))
+    wait.until("the end of the hold", lambda: ca.decrypt(clinic.write(joe), "joe"))
+
+
 def test_mail_waits_while_the_crl_is_huge_and_says_why(clinic, tmp_path):
     tom = "tom@lab.example"
     with smime.authority(tmp_path) as ca:

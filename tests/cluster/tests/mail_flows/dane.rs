@@ -245,7 +245,7 @@ async fn a_host_gets_mail_only_if_it_is_what_its_domain_publishes() -> Result<()
     })
     .await?;
     let response = cluster.admin_json(&["tls", "report"]).await?;
-    ensure!(response == json!({ "reports": [] }), "{response}");
+    ensure!(response == json!({ "reports": [], "more": false }), "{response}");
 
     remove_record(folder.path(), &zone).await?;
     enforced_after_a_restart(&mut cluster).await?;

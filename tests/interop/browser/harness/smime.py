@@ -35,6 +35,12 @@ authorityKeyIdentifier = keyid
 
 class _Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
+        if self.path == "/ca.crl":
+            self.send_response(302)
+            self.send_header("Location", "lists/current.crl")
+            self.send_header("Content-Length", "0")
+            self.end_headers()
+            return
         self.send_response(200 if self.server.crl else 503)
         self.send_header("Content-Length", str(len(self.server.crl)))
         self.end_headers()
@@ -84,6 +90,15 @@ class Authority(http.server.ThreadingHTTPServer):
 
     def revoke(self, name):
         self.openssl(f"ca -config config -revoke {name}.pem")
+        self.publish()
+
+    @contextlib.contextmanager
+    def hold(self, name):
+        before = (self.folder / "index").read_text()
+        self.openssl(f"ca -config config -revoke {name}.pem -crl_reason certificateHold")
+        self.publish()
+        yield
+        (self.folder / "index").write_text(before)
         self.publish()
 
     def _cms(self, arguments, content):
