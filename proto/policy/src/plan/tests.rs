@@ -266,3 +266,21 @@ fn a_second_copy_is_owed_what_a_later_group_owes_its_mailbox() {
     assert_eq!(envelope.recipients[0].mailbox, "bob@law.example");
     assert_eq!(envelope.plan.unwrap().encryption_required, [0, 1, 2]);
 }
+
+#[test]
+fn a_forwarders_automatic_reply_needs_every_condition() {
+    let yaml = "kind: Domain\nname: a.example\n---\nkind: Submitter\nname: f\npassword: a-long-enough-password\n\
+                senders: '@a.example'\nonlyForwards: true\n";
+    let policy = crate::PolicySnapshot::new(1, crate::parse_with_passwords(yaml, "t").unwrap().0).unwrap();
+    for (sender, header, expected) in [
+        ("", "From: ann@a.example\r\nAuto-Submitted: auto-replied", true),
+        ("ann@a.example", "From: ann@a.example\r\nAuto-Submitted: auto-replied", false),
+        ("", "From: ann@a.example", false),
+        ("", "Received: by mx\r\nFrom: ann@a.example\r\nAuto-Submitted: auto-replied", false),
+        ("", "From: eve@b.example\r\nAuto-Submitted: auto-replied", false),
+    ] {
+        let draft = crate::Draft::new(Some("f".to_owned()), ReversePath::parse(sender).unwrap());
+        let message = format!("{header}\r\n\r\n");
+        assert_eq!(draft.is_automatic_reply(&policy, message.as_bytes()), expected, "<{sender}> {header}");
+    }
+}

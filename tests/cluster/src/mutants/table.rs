@@ -63,9 +63,10 @@ const fn simulation(expected: &'static str) -> Catcher {
 /// The simulation's message about a busy loop in which no simulated time passes.
 const BUSY_LOOP: &str = "a task goes round without time passing";
 
-const TENANT: &[Catcher] = &[test("relay_node", "tests::tenant::published::only_the_tenants_own_mail_is_signed")];
+const TENANT: &[Catcher] =
+    &[test("sealane_policy", "submitter::tenant::tests::a_connector_and_an_automatic_reply_need_every_condition")];
 const FORWARDER: &[Catcher] =
-    &[test("relay_node", "tests::forwarder::only_a_forwarders_own_automatic_reply_is_signed_and_only_with_dkim")];
+    &[test("sealane_policy", "plan::tests::a_forwarders_automatic_reply_needs_every_condition")];
 
 /// All mutants. M1 to M15 are the classic mistakes of a durable relay, and M16 to M20 concern
 /// unknown outcomes and leases. M21 to M26 reintroduce bugs that the simulation found

@@ -164,3 +164,26 @@ fn a_connector_is_a_few_hosts_of_its_own_at_microsoft() {
         assert!(error.contains(expected), "{error}");
     }
 }
+
+#[test]
+fn a_connector_and_an_automatic_reply_need_every_condition() {
+    use provider::{AUTH_FIELD, BOUNCE_FIELD, ENTITY_FIELD};
+    let policy = policy(&format!(
+        "provider: microsoft-365, id: {ID}, connectorNetworks: 192.0.2.0/28, signAutomaticReplies: true"
+    ));
+    let [named, other] = [1, 99].map(|host| format!("TenantId={ID};Ip=[192.0.2.{host}];Helo=[a]"));
+    let through = |stamp| vec![(ID_FIELD, ID), (ENTITY_FIELD, "HybridOnPrem"), (CONNECTOR_FIELD, stamp)];
+    let reply = |auth| vec![(AUTH_FIELD, auth), (ENTITY_FIELD, "Hosted"), ("Auto-Submitted", "auto-generated")];
+    for (sender, author, mut header, expected) in [
+        ("ann@a.example", "ann@a.example", through(named.as_str()), true),
+        ("ann@a.example", "ann@a.example", through(other.as_str()), false),
+        ("ann@a.example", "eve@b.example", through(named.as_str()), false),
+        ("", "ann@a.example", reply("Internal"), true),
+        ("", "ann@a.example", reply("Anonymous"), false),
+        ("", "ann@a.example", [reply("Internal"), vec![(BOUNCE_FIELD, "")]].concat(), false),
+    ] {
+        header.push(("From", author));
+        let origin = policy.tenant_origin("t", &ReversePath::parse(sender).unwrap(), &fields(&header)).unwrap();
+        assert_eq!(!matches!(origin, TenantOrigin::Forwarded(_)), expected, "<{sender}> {header:?}");
+    }
+}
