@@ -180,7 +180,7 @@ def switch(firm):
     firm.run("--sendmail", {"--acme": f"--acme --acme-directory {internet.acme_directory} --acme-ca pebble.crt"})
     assert not server.path("/usr/sbin/postfix").exists()
     # A restart in the middle of the order must not delay the certificate.
-    server.shell("""echo '  trustedCas: /etc/ssl/cas.crt' >>/etc/sealane/sendmail.yaml
+    server.shell("""sed -i '/^tls:/a\\  trustedCas: /etc/ssl/cas.crt' /etc/sealane/sendmail.yaml
         systemctl restart sealane-sendmail sealane-relay-node""")
     wait.until("the certificate", lambda: "valid until" in server.shell("sealane certificate show", check=False))
     wait.until("the relay to present it", lambda: has_certificate(firm))
