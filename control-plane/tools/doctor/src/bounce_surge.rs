@@ -1,5 +1,5 @@
 //! Checks whether much of the recent mail of one submitter, or for one provider, has bounced.
-use super::{Finding, relay_health::printable, warn};
+use super::{Finding, advise, relay_health::printable, warn};
 use sealane_admin_client::text::age;
 use sealane_cluster_admin::{Cluster, MAX_MESSAGES_PER_PAGE, NODE_TIMEOUT};
 use sealane_wire::{
@@ -33,11 +33,17 @@ pub(super) async fn check(cluster: &Cluster, grace_ms: u64, now_ms: u64) -> Vec<
     let filter = v1::MessageFilter { states: vec![MailState::Bounced.into()], since_ms, ..Default::default() };
     let bounced = search(cluster, filter).await.unwrap_or_default();
     let mut all = Vec::new();
-    for (group, messages) in groups(&bounced) {
+    let groups = groups(&bounced);
+    let omitted = groups.len().saturating_sub(MAX_GROUPS);
+    for (group, messages) in groups.into_iter().take(MAX_GROUPS) {
         let (filter, sampled) = deliveries_of(group, &messages);
         if search(cluster, filter).await.is_some_and(|delivered| delivered.len() < DELIVERIES_PER_BOUNCE * sampled) {
             all.extend(finding(group, &messages, PERIOD * grace_ms));
         }
+    }
+    if omitted > 0 {
+        let text = format!("not checked: {omitted} more submitters or providers with at least {MIN_BOUNCES} bounces");
+        all.push(advise("bounce rate", text, "sealane message list --state bounced"));
     }
     all
 }
@@ -48,7 +54,7 @@ pub(super) async fn search(cluster: &Cluster, filter: v1::MessageFilter) -> Opti
     Some(tokio::time::timeout(NODE_TIMEOUT, cluster.list_messages(&request)).await.ok()?.ok()?.messages)
 }
 
-/// Returns the largest groups among the `bounced` messages of clients.
+/// Returns the groups among the `bounced` messages of clients, the largest first.
 fn groups(bounced: &[v1::MessageSummary]) -> Vec<(Group<'_>, Vec<&v1::MessageSummary>)> {
     let mut all: BTreeMap<Group<'_>, Vec<&v1::MessageSummary>> = BTreeMap::new();
     let is_secret = |m: &v1::MessageSummary| m.reply.as_ref().is_some_and(|reply| reply.is_secret);
@@ -64,7 +70,6 @@ fn groups(bounced: &[v1::MessageSummary]) -> Vec<(Group<'_>, Vec<&v1::MessageSum
     }
     let mut all: Vec<_> = all.into_iter().filter(|(_, messages)| messages.len() >= MIN_BOUNCES).collect();
     all.sort_by_key(|(_, messages)| Reverse(messages.len()));
-    all.truncate(MAX_GROUPS);
     all
 }
 
