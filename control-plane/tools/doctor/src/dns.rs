@@ -261,7 +261,7 @@ fn evaluate_domain(domain: &Domain, hostname: Option<&str>) -> Vec<Finding> {
 mod tests {
     use super::*;
 
-    /// The form of the new host is that of Microsoft's example in "How SMTP DANE works".
+    /// The form of the new host is that of Microsoft's example, `contosotest-com.o-v1.mx.microsoft`.
     #[tokio::test]
     async fn the_host_at_microsoft_is_the_present_mx_host_or_a_derived_name_that_exists() {
         use sealane_next_hop::testing::{dns_server, ip, mx};

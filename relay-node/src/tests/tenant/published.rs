@@ -5,7 +5,7 @@ use v1::tested_message::Judgement;
 const SETTINGS: &str = "connectorNetworks: [20.93.157.195, '2001:db8:7::/48'], signAutomaticReplies: true,";
 const TENANT: &str = "3f2c1b7e-0a4d-4c58-9e61-7b2d8f0c5a13";
 
-/// Returns the stamps of a message that has passed CodeTwo, as on the linux-iio list on 2026-10-28.
+/// Returns the stamps of a message that has passed CodeTwo, as the archive of the linux-iio list has them.
 fn through(tenant: &str, address: &str, helo: &str) -> String {
     format!(
         "Received-SPF: Pass (protection.outlook.com: domain of clinic.example designates\r\n {address})\r\n{ID}\
@@ -14,7 +14,7 @@ fn through(tenant: &str, address: &str, helo: &str) -> String {
     )
 }
 
-/// Returns the stamps of an "Automatic reply" that Exchange Online sent on 2023-04-26.
+/// Returns the stamps of a published "Automatic reply" from Exchange Online.
 fn automatic_reply() -> String {
     format!(
         "X-Auto-Response-Suppress: All\r\nX-MS-Exchange-Inbox-Rules-Loop: {CEO}\r\nauto-submitted: auto-generated\r\n\

@@ -42,9 +42,8 @@ pub(super) const MICROSOFT: Provider = Provider {
     passed_on: &["X-MS-Exchange-ForwardingLoop", RULES_FIELD, "Resent-From"],
     networks: "40.92.0.0/15 40.107.0.0/16 52.100.0.0/14 104.47.0.0/17 2a01:111:f400::/48 2a01:111:f403::/48",
     tenant_hosts: &[".mail.protection.outlook.com", ".mx.microsoft"],
-    // Of the seven roots in Microsoft's "Azure Certificate Authority details" of 2026-04-29, webpki-roots has dropped
-    // this one in 1.0.7 (rustls/webpki-roots#120). Published headers show it in use until 2026-11-24, and it expires on
-    // 2031-11-10. No page of Microsoft's maps roots to hosts, so these are the names that it documents for SMTP.
+    // Source: Microsoft's "Azure Certificate Authority details", 2026-04-29. webpki-roots has its other six roots. No page
+    // of Microsoft's maps roots to hosts, so these are the names that it documents for SMTP.
     roots: Some((
         &[".protection.outlook.com", ".mx.microsoft", "smtp.office365.com", "smtp-mail.outlook.com"],
         include_str!("digicert_global_root_ca.pem"),
