@@ -15,6 +15,7 @@ mod decryption;
 mod facts;
 mod finder;
 mod keys;
+mod lapses;
 mod learning;
 mod outbound;
 mod plan;
@@ -56,7 +57,8 @@ const MAX_CONCURRENT_BYTES: usize = 8 << 20;
 pub(crate) enum Lookup {
     /// A client waits, and only required encryption can refuse its message.
     Required,
-    /// A client waits, and preferred encryption matters too: to Content rules, or to the format of a required signature.
+    /// A client waits, and preferred encryption matters too: to Content rules, to the format of a required signature, or
+    /// because a partner who has lost a key is refused.
     All,
     /// For all who are owed encryption, after any fetch of a CRL that is under way.
     Delivery,
@@ -169,6 +171,7 @@ impl Protector {
         }
         let discovered = self.finder.find(unknown).await;
         for outbound in messages {
+            Box::pin(self.follow_lapses(policy, outbound, &discovered, lookup)).await;
             self.spare_own_mailboxes(policy, outbound, &discovered);
         }
         discovered
@@ -196,19 +199,20 @@ impl Protector {
         }
     }
 
-    /// Returns the indexes of the recipients of `outbound` that pick the message up, unless its sender
-    /// has encrypted it. If the domain's keys are unusable there are none, and [`Self::plan`] fails.
+    /// Returns the indexes of the recipients of `outbound` that pick the message up. Its `facts` can only make them
+    /// fewer. If the domain's keys are unusable there are none, and [`Self::plan`] fails.
     pub(crate) fn pickups(
         &self,
         policy: &PolicySnapshot,
         outbound: &OutboundMessage,
+        facts: Option<&MessageFacts>,
         discovered: &DiscoveredKeys,
         now: u64,
     ) -> BTreeSet<usize> {
         let Some(keys) = self.usable_keys(policy, outbound).filter(|_| outbound.allows_pickup(policy)) else {
             return BTreeSet::new();
         };
-        let (message, readers) = outbound.for_decision(policy, None, &keys, discovered, now);
+        let (message, readers) = outbound.for_decision(policy, facts, &keys, discovered, now);
         message.pickups(&Vec::from_iter(&readers)).0.iter().map(|reader| reader.index).collect()
     }
 

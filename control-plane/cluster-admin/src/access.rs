@@ -71,7 +71,7 @@ mod tests {
         let private = [".Policy/", ".Backup/", "/ReadMessage", "/ListAudit"];
         for (path, roles) in ROLES.iter().filter(|(_, roles)| roles.contains(&Helpdesk)) {
             assert!(!private.iter().any(|part| path.contains(part)), "{path}");
-            let changes = path.ends_with("/ChangeMessages") || path.ends_with("/ChangeQueue");
+            let changes = ["/ChangeMessages", "/ChangeQueue", "/ChangeLink"].iter().any(|end| path.ends_with(end));
             assert!(changes || roles.contains(&Viewer), "{path}");
         }
     }

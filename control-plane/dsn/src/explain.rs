@@ -8,7 +8,7 @@ use crate::{
     status::{deliver_by, diagnostic, is_late, status},
 };
 use sealane_records::v1::reply::Origin;
-use sealane_types::EnhancedStatus;
+use sealane_types::{EnhancedStatus, classifier::Cause};
 use sealane_wording::{Event, Problem, Report};
 
 /// Maximum number of recipients whose diagnostic is quoted in the classic form. The delivery-status
@@ -87,7 +87,14 @@ fn event(f: &Outcome<'_>, r: &Dsn<'_>) -> Event {
         return Event::Letter(event);
     }
     let origin = f.reply.map(|reply| reply.effective_origin());
-    let problem = origin.map_or(Problem::NotTried, |origin| problem(status(f), origin));
+    let handling = f.reply.and_then(|reply| reply.handling.as_ref());
+    let is_encrypted = handling.is_some_and(|handling| handling.encryption.is_some());
+    // Many servers give no enhanced status for the size, or that of a policy.
+    let is_about_size = f.reply.is_some_and(|reply| reply.cause == Cause::TooLarge.name());
+    let problem = match origin.map_or(Problem::NotTried, |origin| problem(status(f), origin)) {
+        problem if is_encrypted && (is_about_size || problem == Problem::TooLarge) => Problem::TooLargeEncrypted,
+        problem => problem,
+    };
     match f.end {
         Disposition::Relayed if deliver_by(r).is_some_and(|by| by.at_ms > r.now_ms) => Event::RelayedInTime,
         Disposition::Relayed => Event::Relayed,

@@ -8,7 +8,7 @@ use sealane_policy::{
     KeyLookup, MailboxKeys, RecipientKeys,
     decision::{Content, Formats},
 };
-use sealane_records::v1::{LearntKey, ProtectionDocument, SmimeKey};
+use sealane_records::v1::{LearntKey, ProtectionDocument, SmimeKey, learnt_key::State};
 use std::{cell::RefCell, collections::HashMap, rc::Rc};
 
 /// The entries of learnt certificates, by their canonical addresses. Of any other address, nothing is known.
@@ -120,6 +120,11 @@ impl KeyLookup for PolicyKeys {
     fn has_learnt(&self, document: &ProtectionDocument, address: &str) -> Option<bool> {
         let mut own = self.learnt.get(address)?.iter().filter(|entry| entry.domain == document.name);
         Some(own.any(|entry| self.accepts_learnt(document, entry)))
+    }
+
+    fn has_had_key(&self, domain: &str, address: &str) -> bool {
+        let mut entries = self.learnt.get(address).into_iter().flatten();
+        entries.any(|entry| entry.domain == domain && entry.state() != State::Blocked)
     }
 
     /// Chooses as [`sealane_content::Identities::signer`] does.

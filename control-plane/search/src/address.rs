@@ -1,5 +1,5 @@
 //! The form in which addresses, and parts of them, are compared.
-use sealane_policy::{CanonicalAddress, fold};
+use sealane_policy::{CanonicalAddress, address_inside, fold};
 use sealane_records::{FieldError, v1};
 use sealane_smtp::xtext;
 use sealane_state_machine::history::forget::Person;
@@ -13,6 +13,12 @@ pub(crate) fn canonical(address: &str) -> String {
         Some(Ok(mailbox)) => CanonicalAddress::without_extensions(&mailbox).text(),
         _ => fold(address.strip_suffix('.').unwrap_or(address)),
     }
+}
+
+/// Returns the canonical address that a reply address or an SRS address stands for.
+pub(crate) fn inside(address: &str) -> Option<String> {
+    let outer = Mailbox::parse(Some(address).filter(|address| address.contains('='))?).ok()?;
+    Some(CanonicalAddress::without_extensions(&address_inside(&outer)?).text())
 }
 
 /// Returns a canonical address with U-labels, or `None` if its domain has no valid A-label. A part
@@ -94,11 +100,16 @@ impl Address {
                 && !behind.starts_with(|c: char| c.is_alphanumeric() || c == '-')
         })
     }
+
+    /// Whether `word` contains this address as the end of a reply address or an SRS address.
+    fn stands_rewritten_in(&self, word: &str) -> bool {
+        self.0.rsplit_once('@').is_some_and(|(local, domain)| word.contains(&format!("={domain}={local}@")))
+    }
 }
 
 impl Person for Address {
     fn has_address(&self, address: &str) -> bool {
-        canonical(address) == self.0
+        canonical(address) == self.0 || inside(address).as_ref() == Some(&self.0)
     }
 
     fn is_recipient(&self, recipient: &v1::Recipient) -> bool {
@@ -110,8 +121,9 @@ impl Person for Address {
             return false;
         }
         let words = text.split(|c: char| c.is_whitespace() || "<>()[],;:".contains(c));
-        let mut forms = words.filter(|word| word.contains('@')).flat_map(canonical_parts);
-        forms.any(|form| self.stands_in(&form))
+        words
+            .filter(|word| word.contains('@'))
+            .any(|word| canonical_parts(word).iter().any(|form| self.stands_in(form) || self.stands_rewritten_in(form)))
     }
 }
 
@@ -129,6 +141,9 @@ mod tests {
         assert!(is_party("ANN@xn--bcher-kva.example", ""));
         assert!(is_party("\"ann\"@xn--bcher-kva.example", ""));
         assert!(is_party("a@b.example", "rfc822;ann@xn--bcher-kva.example"));
+        for outer in ["reply=k3xq7w2m", "SRS0=HHH=TT", "bob+SRS=HHHHH=TT", "SRS1=HHH=far.example==HHH=TT"] {
+            assert!(is_party(&format!("{outer}=xn--bcher-kva.example=ann@clinic.example"), ""), "{outer}");
+        }
         assert!(!is_party("joann@xn--bcher-kva.example", ""));
         assert!(!is_party("ann@xn--bcher-kva.example.org", ""));
         assert!(address.occurs_in("request of <ann@BÜCHER.example>, 4711"));
@@ -143,6 +158,8 @@ mod tests {
             ("unknown: ann@BÜCHER.example.", true),
             ("to='ann@xn--bcher-kva.example'", true),
             ("ann@xn--bcher-kva.example... User unknown", true),
+            ("to='reply=k3xq7w2m=xn--bcher-kva.example=Ann@clinic.example'", true),
+            ("<SRS0=HHH=TT=xn--bcher-kva.example=joann@clinic.example>", false),
             ("joann@xn--bcher-kva.example", false),
             ("jo.ann@xn--bcher-kva.example", false),
             ("ann@xn--bcher-kva.example.org", false),

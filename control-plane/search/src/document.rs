@@ -1,6 +1,6 @@
 //! What a search compares of a record. The index keeps exactly this.
 use crate::{
-    address::{canonical, original, with_u_labels},
+    address::{canonical, inside, original, with_u_labels},
     record::Record,
     spelling::spellings,
 };
@@ -146,12 +146,14 @@ pub(crate) fn push_sender(text: &mut String, address: &str) {
     }
 }
 
-/// Appends an address in canonical form, and again with U-labels if its domain has any.
+/// Appends an address in canonical form, and the one inside it if there is any. Each is repeated with U-labels if its
+/// domain has any.
 fn push_address(text: &mut String, address: &str) {
-    let address = canonical(address);
-    push(text, &address);
-    if let Some(unicode) = with_u_labels(&address) {
-        push(text, &unicode);
+    for address in [canonical(address)].into_iter().chain(inside(address)) {
+        push(text, &address);
+        if let Some(unicode) = with_u_labels(&address) {
+            push(text, &unicode);
+        }
     }
 }
 

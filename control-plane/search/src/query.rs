@@ -6,13 +6,13 @@ use crate::{
     term::Term,
     typed::{self, Pattern, SubjectReading, Word},
 };
-use sealane_policy::fold;
+use sealane_policy::{PolicySnapshot, fold};
 use sealane_records::{
     FieldError,
-    v1::{self, MailState},
+    v1::{self, MailEncryption, MailState},
 };
 use sealane_types::{AccessScope, DAY_MS, MAX_SUBJECT_BYTES, Network, message_id_field, subject_text};
-use std::{net::IpAddr, ops::Range};
+use std::{net::IpAddr, ops::Range, sync::Arc};
 
 /// Maximum bytes of a condition.
 const MAX_TEXT_BYTES: usize = 1000;
@@ -31,6 +31,9 @@ pub struct Query {
     /// The end of the period, exclusive.
     pub(crate) until_ms: u64,
     pub(crate) with_reception: bool,
+    pub(crate) encryption: Option<MailEncryption>,
+    /// It says which recipients are outside. Without one, all are.
+    pub(crate) policy: Option<Arc<PolicySnapshot>>,
 }
 
 impl Query {
@@ -56,11 +59,21 @@ impl Query {
             states: states(filter)?,
             since_ms: filter.since_ms,
             with_reception: filter.with_reception && !scope.is_limited(),
+            encryption: match MailEncryption::try_from(filter.encryption) {
+                Ok(MailEncryption::Unspecified) => None,
+                known => Some(known.map_err(|_| FieldError::new("encryption", "unknown to this version"))?),
+            },
+            policy: None,
             until_ms: match filter.until_ms {
                 0 => u64::MAX,
                 until_ms => until_ms,
             },
         })
+    }
+
+    /// Lets the search tell the served domains of `policy` from others.
+    pub fn with_policy(self, policy: Arc<PolicySnapshot>) -> Self {
+        Self { policy: Some(policy), ..self }
     }
 
     /// Whether the search can find refusals.

@@ -3,9 +3,9 @@ use crate::{
     address::original,
     document::{self, Document, States, push_recipient},
     query::Query,
-    record::Record,
+    record::{Outcome, Record},
 };
-use sealane_records::v1::{self, MailState};
+use sealane_records::v1::{self, MailEncryption, MailState};
 
 /// Maximum number of recipients in a summary.
 const MAX_RECIPIENTS: usize = 10;
@@ -21,12 +21,21 @@ pub(crate) fn summarize(record: &Record, query: &Query) -> Option<v1::MessageSum
     if !query.terms.iter().all(|term| term.matches(&document)) {
         return None;
     }
+    let encryption = |recipient: &v1::Recipient, outcome: &Outcome| {
+        let is_served = query.policy.as_ref().is_some_and(|policy| policy.is_in_served_domain(&recipient.mailbox));
+        if is_served || record.entry.origin().is_some() {
+            MailEncryption::Unspecified
+        } else {
+            MailEncryption::of(outcome.state, outcome.reply.as_ref())
+        }
+    };
     let mut ranked = Vec::new();
     for (number, recipient, outcome) in record.recipients() {
         let mut addresses = String::new();
         push_recipient(&mut addresses, recipient);
-        let is_selected =
-            is_wanted(outcome.state) && query.recipient.iter().all(|term| term.matches_recipient(&addresses));
+        let is_selected = is_wanted(outcome.state)
+            && query.encryption.is_none_or(|wanted| wanted == encryption(recipient, outcome))
+            && query.recipient.iter().all(|term| term.matches_recipient(&addresses));
         let is_mentioned = query.words.iter().any(|word| word.matches_recipient(&addresses));
         let rank = (!is_selected, !is_mentioned, outcome.state, number);
         ranked.push((rank, is_selected, recipient, outcome));
@@ -34,8 +43,14 @@ pub(crate) fn summarize(record: &Record, query: &Query) -> Option<v1::MessageSum
     ranked.sort_unstable_by_key(|(rank, ..)| *rank);
     let outcome = match ranked.first() {
         Some((_, is_selected, _, outcome)) => is_selected.then_some(*outcome)?,
-        None => record.outcomes.first().filter(|o| is_wanted(o.state))?,
+        None => record.outcomes.first().filter(|o| is_wanted(o.state) && query.encryption.is_none())?,
     };
+    let mut encryptions = Vec::new();
+    for one in ranked.iter().map(|(_, _, recipient, outcome)| encryption(recipient, outcome)) {
+        if one != MailEncryption::Unspecified && !encryptions.contains(&one.into()) {
+            encryptions.push(one.into());
+        }
+    }
     let shown = ranked.iter().take(MAX_RECIPIENTS);
     let numbers = shown.clone().map(|((.., number), ..)| *number);
     let reception = query.with_reception.then(|| reception(record, numbers));
@@ -44,6 +59,7 @@ pub(crate) fn summarize(record: &Record, query: &Query) -> Option<v1::MessageSum
         state: outcome.state.into(),
         original: cut(&original(recipient).unwrap_or_default(), MAX_ADDRESS_BYTES),
         letter: letter(outcome.reply.as_ref()).map_or(0, |letter| letter.state),
+        encryption: encryption(recipient, outcome).into(),
     });
     let reply = outcome.reply.as_ref().map(|reply| v1::Reply {
         text: cut(&reply.text, MAX_TEXT_BYTES),
@@ -69,6 +85,7 @@ pub(crate) fn summarize(record: &Record, query: &Query) -> Option<v1::MessageSum
         client: client.as_ref().map(ToString::to_string).unwrap_or_default(),
         size: record.size,
         reception,
+        encryptions,
         rule: entry.rule.clone(),
         reason: match outcome.state {
             MailState::Held | MailState::Refused => cut(&record.reason, MAX_TEXT_BYTES),

@@ -261,6 +261,16 @@ impl AdminService for AdminRpc {
         changed.map(Response::new)
     }
 
+    async fn change_link(
+        &self,
+        request: Request<v1::ChangeLinkRequest>,
+    ) -> Result<Response<v1::ChangeLinkReply>, Status> {
+        let actor = actor(&request);
+        let view = CallerView::of(&request)?;
+        let changed = Box::pin(AdminRpc::change_link(self, request.get_ref(), &actor, &view)).await;
+        changed.map(Response::new)
+    }
+
     async fn hold_destination(
         &self,
         request: Request<v1::HoldDestinationRequest>,

@@ -17,6 +17,7 @@ mod listeners;
 mod patterns;
 mod postponed;
 mod reach;
+mod requests;
 mod rule;
 mod selector;
 mod shadow;
@@ -25,13 +26,14 @@ mod yaml;
 
 pub(crate) use check::{check, check_rules, is_name};
 pub(crate) use condition::RESULTS;
-pub(crate) use content_reads::{comparable, is_field_name};
+pub(crate) use content_reads::{WholeMessage, comparable, is_field_name};
 pub use findings::{Findings, Lookup};
 pub use limit::{GreylistKey, RateCounter};
 pub(crate) use lint::{RESULT_WORDS, flow_condition_hints, hints};
 pub(crate) use listeners::{applies_to, listener_name, parse_listener};
 pub use postponed::Postponed;
 pub(crate) use reach::Addresses;
+pub(crate) use requests::has_tag;
 pub(crate) use rule::{Rule, refuses, widen};
 pub(crate) use selector::{Pending, Selector};
 pub(crate) use yaml::{

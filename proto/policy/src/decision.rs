@@ -52,6 +52,8 @@ pub struct Reader<'a> {
     pub address: &'a CanonicalAddress,
     pub owed: &'a Owed,
     pub key: KeyState,
+    /// Whether it is known to have had a key, which no administrator has removed.
+    pub has_had_key: bool,
     /// Whether the header shows it, so that it is no blind copy.
     pub is_shown: bool,
     /// Whether the relay would only decrypt the message again for this mailbox.

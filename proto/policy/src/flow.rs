@@ -74,9 +74,19 @@ impl FlowRule {
         self.selector.fields()
     }
 
-    /// Whether the condition reads the size or a check result, which are known only at the end.
+    /// Whether the condition reads the size, the form or a check result, which are known only at the end.
     pub fn needs_end(&self) -> bool {
-        self.reads_size() || self.reads_results()
+        self.reads_size() || self.reads_arrival() || self.reads_results()
+    }
+
+    /// Whether the condition has `arrivedProtected`.
+    pub fn reads_arrival(&self) -> bool {
+        self.selector.reads_arrival()
+    }
+
+    /// Whether the condition has `hasTag`.
+    pub fn reads_tags(&self) -> bool {
+        !self.selector.tags().is_empty()
     }
 
     pub(crate) fn reads_size(&self) -> bool {

@@ -67,8 +67,8 @@ pub use plan::{
     TooManyRecipients, check_certified_size,
 };
 pub use protection::{
-    Encryption, FormatChoice, ProtectionRule, ReplyAddress, SmimeEntry, index::Protections, is_reply_address,
-    smime_entries, smime_keys, user_key::user_key_name,
+    Encryption, FormatChoice, ProtectionRule, ReplyAddress, SmimeEntry, address_inside, index::Protections,
+    is_reply_address, smime_entries, smime_keys, user_key::user_key_name,
 };
 pub use route::hosts::{HostLimits, host_key, is_host_key, warm_up_receiver};
 pub use sealane_smtp::server::Listener;

@@ -124,6 +124,8 @@ pub struct Owed {
     pub is_excepted: bool,
     /// Whether its required encryption had a key when the message was accepted.
     pub had_key: bool,
+    /// Whether it picks the message up if that would be encrypted, because of `pickup.above`.
+    pub is_too_large: bool,
     /// The Protection documents that may have its key, the best first.
     pub documents: Vec<DomainName>,
     /// Whether the message was accepted as one that the relay signs.
@@ -301,6 +303,12 @@ impl PolicySnapshot {
         owed.documents.iter().find_map(|name| self.protections().of(name))
     }
 
+    /// Whether a recipient who is `owed` a preference needs a key once it has had one.
+    pub fn never_downgrades(&self, owed: &Owed) -> bool {
+        owed.encryption == Encryption::Preferred
+            && self.deciding_rule(owed).is_some_and(|rule| rule.document().never_downgrade)
+    }
+
     /// Returns the departures from the usual format in mail to `address`, which is `owed` this.
     pub fn format_choices(&self, owed: &Owed, address: &CanonicalAddress) -> Vec<FormatChoice> {
         let rule = self.deciding_rule(owed);
@@ -391,7 +399,7 @@ impl PolicySnapshot {
         let deciding = plan
             .owed
             .iter()
-            .filter(|owed| owed.encryption == Encryption::Required)
+            .filter(|owed| owed.encryption == Encryption::Required || owed.is_too_large || self.never_downgrades(owed))
             .filter_map(|owed| self.protections().of(owed.documents.first()?));
         record.link_lifetime_ms = deciding.map(|rule| rule.document().link_lifetime_ms).max().unwrap_or(0);
         let sender = mail.given_sender().map(|from| self.domains().canonical(&from));
@@ -473,6 +481,9 @@ fn store_encryption(recipients: &[FinalRecipient], owed: &[Owed], record: &mut v
             Encryption::Preferred => insert(&mut record.encryption_preferred, recipient.number),
             Encryption::Never => {}
         }
+        if owed.is_too_large {
+            insert(&mut record.too_large_for, recipient.number);
+        }
         if owed.is_asked {
             insert(&mut record.asked_for, recipient.number);
         }
@@ -524,6 +535,7 @@ fn apply_stored(stored: &v1::DeliveryPlan, recipients: &[FinalRecipient], owed: 
         owed.signature = stored.requires_signature(number);
         owed.is_required_by_plan_only = setting == Encryption::Required && owed.encryption < setting;
         owed.had_key = stored.had_key_for(number);
+        owed.is_too_large = stored.is_too_large_for(number);
         if setting > owed.encryption {
             owed.encryption = setting;
             owed.documents.clear();

@@ -9,8 +9,7 @@ mod yaml;
 
 pub(crate) use lint::hints;
 pub(crate) use private_keys::keep_key;
-pub use reply_address::ReplyAddress;
-pub use reply_address::is_reply_address;
+pub use reply_address::{ReplyAddress, address_inside, is_reply_address};
 pub use smime::{SmimeEntry, smime_entries, smime_keys};
 pub(crate) use yaml::YamlProtection;
 
@@ -27,6 +26,8 @@ use std::{collections::BTreeSet, ops::RangeInclusive};
 const CERTIFICATE: &str = "-----BEGIN CERTIFICATE-----";
 /// How long a link for pick-up may last, in milliseconds.
 const LINK_LIFETIMES_MS: RangeInclusive<u64> = HOUR_MS..=30 * DAY_MS;
+/// A smaller `pickup.above` has lost its unit, and would turn all encryption into links.
+const MIN_PICKUP_ABOVE_BYTES: u64 = 1000;
 
 /// Validates a Protection document. An empty key means the stored one. Errors never quote a key.
 pub(crate) fn check(x: &ProtectionDocument) -> Result<(), FieldError> {
@@ -120,7 +121,10 @@ fn check_pickup(x: &ProtectionDocument) -> Result<(), FieldError> {
     if x.link_lifetime_ms > 0 && !LINK_LIFETIMES_MS.contains(&x.link_lifetime_ms) {
         return err("pickup.lifetime", "must be from 1h to 30d");
     }
-    if !x.pickup && (x.link_lifetime_ms > 0 || x.answers.is_some()) {
+    if (1..MIN_PICKUP_ABOVE_BYTES).contains(&x.pickup_above_bytes) {
+        return err("pickup.above", "is less than 1kB: write it with a unit, such as 25MB");
+    }
+    if !x.pickup && (x.link_lifetime_ms > 0 || x.answers.is_some() || x.pickup_above_bytes > 0 || x.read_receipts) {
         return err("pickup", "needs encrypt.otherwise: pickup");
     }
     let Some(answers) = &x.answers else {

@@ -41,7 +41,8 @@ pub struct PolicyError {
     /// The line number, counted from 1.
     pub line: u64,
     document: String,
-    reason: String,
+    /// The field, and what is wrong with it.
+    pub reason: String,
 }
 
 impl PolicyError {

@@ -57,6 +57,13 @@ impl v1::EntryRecord {
         Origin::from_listener(&self.listener)
     }
 
+    /// The `listener` of an answer from the pick-up page.
+    pub const PICKUP_LISTENER: &str = "pickup";
+
+    pub fn is_pickup_answer(&self) -> bool {
+        self.listener == Self::PICKUP_LISTENER
+    }
+
     /// Whether a DSN is a bounce. Its kind is stored only as the first word of `rule`.
     pub fn reports_failure(&self) -> bool {
         self.rule.starts_with("failure ")

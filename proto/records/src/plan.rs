@@ -26,6 +26,11 @@ impl v1::DeliveryPlan {
         self.had_key.binary_search(&recipient).is_ok()
     }
 
+    /// Whether the recipient with this number picks the message up, because it is too large to be encrypted.
+    pub fn is_too_large_for(&self, recipient: u32) -> bool {
+        self.too_large_for.binary_search(&recipient).is_ok()
+    }
+
     /// Whether the encryption that a Flow rule or a reply address has asked for is known to hold for this recipient.
     pub fn is_asked_for(&self, recipient: u32) -> bool {
         self.asked_for.binary_search(&recipient).is_ok()
@@ -75,6 +80,7 @@ impl v1::DeliveryPlan {
             &mut self.encryption_preferred,
             &mut self.signature_required,
             &mut self.had_key,
+            &mut self.too_large_for,
         ])
     }
 

@@ -33,7 +33,46 @@ impl MailState {
     }
 }
 
+impl v1::MailEncryption {
+    pub const ALL: [Self; 3] = [Self::None, Self::Encrypted, Self::Pickup];
+
+    /// Returns the keyword in tables, JSON and CSV. These keywords are stable across versions.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Unspecified => "",
+            Self::None => "none",
+            Self::Encrypted => "encrypted",
+            Self::Pickup => "pickup",
+        }
+    }
+
+    /// Returns the value that a keyword stands for, in any letter case.
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|one| one.name().eq_ignore_ascii_case(name))
+    }
+
+    /// Returns the value for a recipient outside that has this `state` and this last `reply`.
+    pub fn of(state: MailState, reply: Option<&v1::Reply>) -> Self {
+        let is_encrypted = |reply: &v1::Reply| match &reply.handling {
+            Some(done) => done.encryption.is_some() || done.no_encryption() == v1::Omission::ArrivedEncrypted,
+            // An older relay has stored only the short form.
+            None => reply.protection.contains(" encrypted"),
+        };
+        match reply {
+            Some(reply) if reply.is_pickup() => Self::Pickup,
+            _ if state != MailState::Delivered => Self::Unspecified,
+            Some(reply) if is_encrypted(reply) => Self::Encrypted,
+            _ => Self::None,
+        }
+    }
+}
+
 impl v1::MessageSummary {
+    /// Returns the keywords of `encryptions`, separated by spaces.
+    pub fn encryption_text(&self) -> String {
+        self.encryptions().map(v1::MailEncryption::name).collect::<Vec<_>>().join(" ")
+    }
+
     /// Returns the reply on one line, such as "550 5.1.1 No such user", or an empty string.
     pub fn reply_text(&self) -> String {
         let Some(reply) = &self.reply else {

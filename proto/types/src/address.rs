@@ -181,7 +181,7 @@ fn is_unquoted(b: u8) -> bool {
 
 /// Whether a non-ASCII character is invisible or changes the display, and so could disguise an
 /// address in a log or DSN. The joiners U+200C and U+200D are allowed, as some languages need them.
-pub(crate) fn is_hidden(c: char) -> bool {
+pub fn is_hidden(c: char) -> bool {
     let odd = matches!(
         c,
         '\u{ad}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}'

@@ -42,8 +42,8 @@ pub enum FormFault {
     Malformed,
     /// It has neither a text nor a file.
     Empty,
-    /// It has too many files, or its text is too long.
-    TooLarge,
+    TooManyFiles,
+    TextTooLong,
 }
 
 impl AnswerForm {
@@ -61,6 +61,19 @@ impl AnswerForm {
         if form.text.trim().is_empty() && form.files.is_empty() { Err(FormFault::Empty) } else { Ok(form) }
     }
 
+    /// Returns the text of a form of which only the `start` is at hand. A browser sends the text first.
+    pub fn salvage_text(start: &[u8]) -> String {
+        let split = |end: &[u8]| memmem::find(start, end).map(|at| start.split_at(at + end.len()));
+        let (Some((delimiter, _)), Some((header, rest))) = (split(b"\r\n"), split(b"\r\n\r\n")) else {
+            return String::new();
+        };
+        if memmem::find(header, b"; name=\"text\"").is_none() {
+            return String::new();
+        }
+        let end = memmem::find(rest, &[b"\r\n", delimiter.trim_ascii_end()].concat());
+        cleaned(rest.split_at(end.unwrap_or(rest.len())).0)
+    }
+
     async fn read(mut parts: Multipart<'_>) -> Result<Self, FormFault> {
         let mut form = Self::default();
         for _ in 0..MAX_DELIMITERS {
@@ -73,10 +86,9 @@ impl AnswerForm {
             let media_type = part.content_type().map(|given| given.essence_str().to_owned());
             let content = part.bytes().await.map_err(|_| FormFault::Malformed)?;
             if is_text && content.len() > MAX_TEXT_BYTES {
-                return Err(FormFault::TooLarge);
+                return Err(FormFault::TextTooLong);
             } else if is_text {
-                let text = String::from_utf8_lossy(&content).replace("\r\n", "\n");
-                form.text = text.replace(|c: char| c.is_control() && !matches!(c, '\n' | '\t'), " ");
+                form.text = cleaned(&content);
             } else if !name.is_empty() || !content.is_empty() {
                 form.files.push(AnswerFile {
                     name: Some(name).filter(|name| !name.is_empty()).unwrap_or_else(|| "attachment".to_owned()),
@@ -85,8 +97,13 @@ impl AnswerForm {
                 });
             }
         }
-        Err(FormFault::TooLarge)
+        Err(FormFault::TooManyFiles)
     }
+}
+
+fn cleaned(text: &[u8]) -> String {
+    let text = String::from_utf8_lossy(text).replace("\r\n", "\n");
+    text.replace(|c: char| c.is_control() && !matches!(c, '\n' | '\t'), " ")
 }
 
 /// Refuses a form in which the header of a part could be too long. multer finds the first delimiter anywhere, and the
@@ -98,7 +115,7 @@ fn check_headers(body: &[u8], boundary: &str) -> Result<(), FormFault> {
     let further = memmem::find_iter(rest, &delimiter).map(|at| rest.split_at(at + delimiter.len()).1);
     for (count, part) in [rest].into_iter().chain(further).enumerate() {
         if count == MAX_DELIMITERS {
-            return Err(FormFault::TooLarge);
+            return Err(FormFault::TooManyFiles);
         }
         let is_unfinished = |start: &[u8]| !start.starts_with(b"--") && memmem::find(start, b"\r\n\r\n").is_none();
         if part.get(..MAX_HEADER_BYTES).is_some_and(is_unfinished) {
@@ -126,6 +143,15 @@ mod tests {
         let form = parse(&[("name=\"text\"", "a\r\nb\rc\0"), ("name=\"files\"; filename=\"\"", "")]).unwrap();
         assert_eq!((form.text.as_str(), form.files.len()), ("a\nb c ", 0));
         assert_eq!(parse(&[("name=\"text\"", " \r\n")]), Err(FormFault::Empty));
+    }
+
+    #[test]
+    fn the_text_is_saved_from_a_form_that_ends_anywhere_behind_it() {
+        let text = "--b\r\nContent-Disposition: form-data; name=\"text\"\r\n\r\nDear Ann,\r\n\r\nhi";
+        for rest in ["", "\r\n--b--\r\n", "\r\n--b\r\nContent-Disposition: form-data; name=\"files\"\r\n\r\n%PDF"] {
+            assert_eq!(AnswerForm::salvage_text(format!("{text}{rest}").as_bytes()), "Dear Ann,\n\nhi");
+        }
+        assert_eq!(AnswerForm::salvage_text(text.replace("text", "files").as_bytes()), "");
     }
 
     #[test]
@@ -159,7 +185,7 @@ mod tests {
             parse(&[&[("name=\"text\"", "a")], &vec![("name=\"files\"; filename=\"a\"", "x"); files][..]].concat())
         };
         assert_eq!(with(MAX_ANSWER_FILES).unwrap().files.len(), MAX_ANSWER_FILES);
-        assert_eq!(with(MAX_ANSWER_FILES + 1), Err(FormFault::TooLarge));
+        assert_eq!(with(MAX_ANSWER_FILES + 1), Err(FormFault::TooManyFiles));
         assert_eq!(AnswerForm::parse("multipart/form-data; boundary=b", "--b\r\nx".into()), Err(FormFault::Malformed));
     }
 }

@@ -87,11 +87,14 @@ pub struct MessageView {
     pub omissions: BTreeSet<Omission>,
 }
 
-/// What an answer takes from the header of a message.
+/// What an answer and a read receipt take from the header of a message.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Conversation {
     /// The address in the From field, if all mail programs read the same one.
     pub author: Option<String>,
+    /// The addresses in the Reply-To field.
+    pub reply_to: Vec<String>,
+    pub asks_for_receipt: bool,
     pub subject: String,
     /// The decoded fields References and Message-ID.
     pub references: String,
@@ -106,7 +109,14 @@ impl Conversation {
         };
         let [subject, references, message_id] =
             ["Subject", "References", "Message-ID"].map(|name| top.field_text(name, &mut Omissions::new()));
-        Self { author: sealane_content::sender(message), subject, references, message_id }
+        Self {
+            author: sealane_content::sender(message),
+            reply_to: top.addresses("Reply-To"),
+            asks_for_receipt: !top.field_text("Disposition-Notification-To", &mut Omissions::new()).is_empty(),
+            subject,
+            references,
+            message_id,
+        }
     }
 }
 

@@ -134,6 +134,15 @@ impl<'a> Part<'a> {
         decode_field_text(&value).replace(is_deceptive, " ")
     }
 
+    /// Returns the addresses in the first field of this name. One that is invalid or too long to show has none.
+    pub(crate) fn addresses(&self, name: &str) -> Vec<String> {
+        let value = self.header.all(name).next().map(|field| field.value());
+        let value = value.filter(|value| value.len() <= MAX_SHOWN_FIELD_BYTES).unwrap_or_default();
+        let list = sealane_message::address::parse(&String::from_utf8_lossy(value).replace(['\r', '\n'], ""))
+            .map(|list| list.mailboxes.iter().map(ToString::to_string).collect());
+        list.unwrap_or_default()
+    }
+
     /// Returns the name under which the file with this index is saved.
     pub(crate) fn file_name(&self, index: usize) -> String {
         let name = safe_name(&self.given_name);

@@ -3,6 +3,7 @@ use crate::auth::provider_cas::PublicCertificate;
 use sealane_policy::{DirectoryUser, ListenerRole, PolicySnapshot, PresentedCertificate, ProviderClient};
 use sealane_smtp::server::Listener;
 use sealane_types::{DomainName, TlsFacts};
+use sealane_wire::v1;
 use std::{
     net::{IpAddr, SocketAddr},
     sync::Arc,
@@ -44,7 +45,7 @@ pub(crate) struct PickupSession {
 impl Client {
     /// Returns the name under which records have the client's listener.
     pub(super) fn listener_name(&self) -> &'static str {
-        if self.pickup.is_some() { "pickup" } else { self.listener.as_str() }
+        if self.pickup.is_some() { v1::EntryRecord::PICKUP_LISTENER } else { self.listener.as_str() }
     }
 
     /// Returns the client's own address, unless a load balancer hides it.

@@ -52,7 +52,7 @@ const EXTENDED_LIFETIME: Duration = Duration::from_secs(600);
 /// The age from which the API closes a connection after its response, so that no request meets the
 /// end of the connection's lifetime.
 const MAX_KEEP_ALIVE: Duration = Duration::from_secs(60);
-/// How long the rest of a refused request is read and discarded.
+/// How long the rest of a refused request is read and discarded, unless its client has been given the time for an upload.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What the requests of one connection have made of it.
@@ -174,7 +174,8 @@ impl HttpsServer {
             // after they have sent everything, and would report a broken connection instead of it.
             let tcp = tls.get_mut().0;
             let mut discard = sink();
-            let _ = timeout(LINGER_TIMEOUT, copy(tcp, &mut discard)).await;
+            let linger = if state.is_extended.load(Ordering::Relaxed) { EXTENDED_LIFETIME } else { LINGER_TIMEOUT };
+            let _ = timeout(linger, copy(tcp, &mut discard)).await;
         }
         Ok(())
     }

@@ -17,7 +17,7 @@ use sealane_wording::{ComposedMail, Heading};
 /// The envelope and the main header fields of a generated message.
 #[derive(Debug, Clone)]
 pub(crate) struct Addressing<'a> {
-    /// What the message is part of, for its entry record: "certified delivery" or "pick-up".
+    /// What the message is part of, for its entry record, such as "certified delivery" or "pick-up".
     pub(crate) purpose: &'static str,
     /// The transaction id of the delivery that the message concerns.
     pub(crate) tx: &'a str,

@@ -15,6 +15,7 @@ mod keeping;
 mod link;
 mod offers;
 pub(crate) mod pages;
+mod read_receipt;
 
 pub(crate) use ask_control_plane::{Action, Visit};
 pub(crate) use link::{Link, Subject, hide_links, parse_code};

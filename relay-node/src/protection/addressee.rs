@@ -15,14 +15,17 @@ pub(crate) struct Addressee {
     /// Whether the relay decrypts for this mailbox what would be encrypted for it.
     pub(crate) is_own_mailbox: bool,
     pub(super) learnt: Learnt,
+    /// Whether any relay has found a key of it in DNS or WKD. It is known only after a look-up.
+    pub(super) has_published: bool,
 }
 
 /// What the look-up of a learnt certificate has found. A certificate is in DER.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) enum Learnt {
+    /// There is none, or an administrator has blocked it.
     #[default]
     Nothing,
-    /// The certificate has expired, is revoked or blocked, or has lost its path to a root.
+    /// The certificate has expired, is revoked, or has lost its path to a root.
     Invalid,
     Usable(Vec<u8>),
     /// It is not known whether the certificate is revoked, for this reason.
@@ -36,6 +39,7 @@ impl Addressee {
         Self {
             is_own_mailbox: false,
             learnt: Learnt::Nothing,
+            has_published: false,
             number: recipient.number,
             mailbox: recipient.mailbox.clone(),
             named: recipient.named().as_given().to_lowercase(),

@@ -54,11 +54,6 @@ impl MessageFacts {
         Self { content, from, visible, visible_addresses }
     }
 
-    /// Whether the message has arrived encrypted as a whole.
-    pub(crate) fn is_encrypted(&self) -> bool {
-        self.content.arrival.is_encrypted()
-    }
-
     /// Returns the From address, if there is exactly one.
     pub(super) fn author(&self) -> Option<&ReversePath> {
         self.from.as_ref().ok()?.as_ref()

@@ -9,7 +9,7 @@ use futures_util::{StreamExt, stream};
 use moka::sync::Cache;
 use sealane_client::{LearntKeyClient, Members};
 use sealane_content::{Keyring, RecipientKey, Recipients};
-use sealane_runtime::blocking;
+use sealane_runtime::{blocking, world};
 use sealane_types::Mailbox;
 use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 use tokio::{
@@ -216,7 +216,9 @@ impl KeyFinder {
         }
         let had_key = matches!(&*known, Some((_, Ok(found))) if !found.is_empty());
         let answer = self.ask(resolver, web, mailbox, had_key).await.map(Arc::new);
-        if let Some(learnt) = self.learnt.as_ref().filter(|_| answer.as_ref().is_ok_and(|found| !found.is_empty())) {
+        let has_key =
+            |found: &Arc<Found>| !matches!(found.valid(&mailbox.to_string(), world::now_ms() / 1000), (None, None));
+        if let Some(learnt) = self.learnt.as_ref().filter(|_| answer.as_ref().is_ok_and(has_key)) {
             learnt.note_published(mailbox).await;
         }
         let ttl = match &answer {

@@ -162,6 +162,11 @@ impl MessageKeys {
         self.find(recipient, |keys, name| lists(keys, name).then_some(())).is_some()
     }
 
+    /// Whether `recipient` is known to have had a key, if it has no valid one now.
+    pub(super) fn has_had_key(&self, recipient: &Addressee) -> bool {
+        self.lists(recipient) || recipient.learnt == Learnt::Invalid || recipient.has_published
+    }
+
     /// Whether a certificate of `recipient` has expired by `now`.
     fn has_expired_certificate(&self, recipient: &Addressee, now: u64) -> bool {
         let expired = |keys: &Keys, name: &str| keys.certificates.has_expired(name, now).then_some(());

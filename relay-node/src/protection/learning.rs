@@ -10,7 +10,7 @@ use super::{
 use futures_util::future::join_all;
 use sealane_client::{LearntKeyClient, Offer};
 use sealane_content::{CertifiedPartner, NotLearnt, Trust, certificate_fingerprint};
-use sealane_policy::{PolicySnapshot, ProtectionRule, user_key_name};
+use sealane_policy::{PolicySnapshot, ProtectionRule};
 use sealane_runtime::{blocking, world};
 use sealane_types::{Mailbox, sanitize};
 use sealane_wire::v1::{self, learnt_key::State};
@@ -26,31 +26,11 @@ pub(super) struct LearntKeys {
     pub(super) lists: RevocationLists,
 }
 
-fn entry(domain: &str, address: String) -> v1::LearntKey {
+pub(super) fn entry(domain: &str, address: String) -> v1::LearntKey {
     v1::LearntKey { domain: domain.to_owned(), address, ..Default::default() }
 }
 
-fn published(mailbox: &Mailbox) -> v1::LearntKey {
-    entry(v1::LearntKey::PUBLISHED, user_key_name(&mailbox.to_string()).unwrap_or_default())
-}
-
 impl LearntKeys {
-    /// Whether any relay has ever found a key of `mailbox` in DNS or WKD. `sealane keys remove` ends that.
-    pub(super) async fn has_published(&self, mailbox: &Mailbox) -> anyhow::Result<bool> {
-        let found = self.table.find(&[published(mailbox)]).await?;
-        Ok(found.iter().any(|entry| entry.state() == State::Usable))
-    }
-
-    /// Records that `mailbox` has published a key. After a failure, the next look-up tries again.
-    pub(super) async fn note_published(&self, mailbox: &Mailbox) {
-        if matches!(self.has_published(mailbox).await, Ok(false)) {
-            let new = v1::LearntKey { not_before_ms: world::now_ms(), not_after_ms: u64::MAX, ..published(mailbox) };
-            if let Err(error) = self.table.learn(&new).await {
-                tracing::warn!(%mailbox, %error, "that a recipient has published a key is not recorded yet");
-            }
-        }
-    }
-
     /// Offers a certificate to the table, and describes the result.
     async fn store(&self, key: &v1::LearntKey) -> Result<&'static str, NotLearnt> {
         let failed = |error: anyhow::Error| {
@@ -75,6 +55,9 @@ impl LearntKeys {
 
     /// Judges a stored certificate.
     async fn judge(&self, stored: &v1::LearntKey, trust: &Trust, settings: &v1::Learning, may_wait: bool) -> Learnt {
+        if stored.state() == State::Blocked {
+            return Learnt::Nothing;
+        }
         let chain: Vec<&[u8]> = stored.chain.iter().map(|der| &der[..]).collect();
         let validate = |(own, issuers): (&&[u8], _)| {
             CertifiedPartner::new(&stored.address, own, issuers, trust, world::now_ms() / 1000)

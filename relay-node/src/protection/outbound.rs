@@ -78,6 +78,16 @@ impl OutboundMessage {
         rules.any(|rule| rule.document().pickup)
     }
 
+    /// Whether `neverDowngrade` applies to any of the recipients.
+    pub(crate) fn never_downgrades(&self, policy: &PolicySnapshot) -> bool {
+        self.recipients.iter().any(|r| policy.never_downgrades(&r.owed))
+    }
+
+    /// Whether what delivery finds out about the keys can make a recipient pick the message up.
+    pub(crate) fn may_pick_up_later(&self, policy: &PolicySnapshot) -> bool {
+        self.never_downgrades(policy) || self.recipients.iter().any(|r| r.relies_on_learning() || r.owed.is_too_large)
+    }
+
     /// Returns the addresses whose keys must be looked up, because the policy has none and none was learnt.
     pub(super) fn unknown(&self, keys: &MessageKeys, lookup: Lookup) -> Vec<Mailbox> {
         let wanted =
@@ -104,6 +114,7 @@ impl OutboundMessage {
             address: &recipient.address,
             owed: &recipient.owed,
             key: keys.state(recipient, discovered, now),
+            has_had_key: keys.has_had_key(recipient),
             is_shown: facts.is_none_or(|facts| facts.shows(recipient)),
             is_own_mailbox: recipient.is_own_mailbox,
         };

@@ -337,7 +337,7 @@ fn only_recipients_whose_missing_key_would_stop_the_message_pick_it_up() {
         let from = ReversePath::parse("ann@shop.example").unwrap();
         let outbound = OutboundMessage::new(&policy, &Mail::new("shop", &from, to.to_vec())).unwrap();
         let protector = fakes::protector(None);
-        Vec::from_iter(protector.pickups(&policy, &outbound, &known, now))
+        Vec::from_iter(protector.pickups(&policy, &outbound, None, &known, now))
     };
     let all = "require: '*', otherwise: pickup";
     for (fields, rule, now, expected) in [

@@ -115,7 +115,7 @@ async fn mail_whose_key_is_removed_or_expires_is_deferred_and_never_becomes_a_li
             let lease = queued.lease(queued.enqueue.envelope.as_ref().unwrap(), &[0]);
             let outbound = crate::protection::OutboundMessage::new(&policy, &lease.mail()).unwrap();
             let now = sealane_runtime::world::now_ms() / 1000;
-            let pickups = super::fakes::protector(None).pickups(&policy, &outbound, &Default::default(), now);
+            let pickups = super::fakes::protector(None).pickups(&policy, &outbound, None, &Default::default(), now);
             assert!(pickups.is_empty());
         }
     }

@@ -20,6 +20,8 @@ pub enum Ability {
     ReadContent,
     /// Hold, release, retry, bounce or delete queued messages.
     Change(Action),
+    /// Withdraw the pick-up link of one recipient, or mail its notice again.
+    ChangeLink,
     /// Hold or release a destination, including the mail that arrives later.
     HoldDestination,
     SeeFailingRoutes,
@@ -57,6 +59,7 @@ impl Ability {
             Self::SeeProof => &["/sealane.v1.Evidence/OpenEvidence"],
             Self::ReadContent => &["/sealane.v1.Admin/ReadMessage"],
             Self::Change(_) => &["/sealane.v1.Admin/ChangeMessages"],
+            Self::ChangeLink => &["/sealane.v1.Admin/ChangeLink"],
             Self::HoldDestination => &["/sealane.v1.Admin/HoldDestination"],
             Self::SeeFailingRoutes => &["/sealane.v1.Admin/ListFailingRoutes"],
             Self::SeeTls => &[
@@ -128,7 +131,7 @@ mod tests {
     };
 
     /// Each ability, and who has it: admin, viewer and helpdesk, in capitals if only without limits.
-    const EXPECTED: [(Ability, &str); 20] = [
+    const EXPECTED: [(Ability, &str); 21] = [
         (SeeCluster, "avh"),
         (SeeQueue, "avh"),
         (SeeMessage, "avh"),
@@ -139,6 +142,7 @@ mod tests {
         (Change(Action::Hold), "a"),
         (Change(Action::Return), "a"),
         (Change(Action::Delete), "a"),
+        (Ability::ChangeLink, "ah"),
         (HoldDestination, "A"),
         (SeeFailingRoutes, "AVH"),
         (SeeTls, "AV"),

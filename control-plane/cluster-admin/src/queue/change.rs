@@ -152,6 +152,11 @@ impl Cluster {
             .await
     }
 
+    /// Withdraws a recipient's pick-up link, or has its notice mailed again. The nodes decline until the leader is asked.
+    pub async fn change_link(&self, request: &v1::ChangeLinkRequest) -> Result<v1::ChangeLinkReply, CallError> {
+        self.ask_first(|channel| async move { AdminClient::new(channel).change_link(request.clone()).await }).await
+    }
+
     /// Returns the nodes with the first one that has a replica of `shard` in front.
     async fn holder_first(&self, shard: u32) -> Self {
         let mut nodes = self.nodes.clone();

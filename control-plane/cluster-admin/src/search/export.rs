@@ -2,7 +2,7 @@
 use sealane_wire::v1;
 
 /// The names of the columns. Scripts rely on their order, so new ones go at the end.
-const COLUMNS: [&str; 17] = [
+const COLUMNS: [&str; 18] = [
     "id",
     "time",
     "state",
@@ -20,6 +20,7 @@ const COLUMNS: [&str; 17] = [
     "size",
     "author",
     "letter",
+    "encryption",
 ];
 /// The characters with which a formula begins. Some spreadsheets accept their full-width forms too.
 const FORMULA_STARTS: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
@@ -63,6 +64,7 @@ fn cells(m: &v1::MessageSummary) -> [String; COLUMNS.len()] {
         m.size.to_string(),
         m.author.clone(),
         letter.map_or("", |letter| letter.state().name()).to_owned(),
+        m.encryption_text(),
     ]
 }
 

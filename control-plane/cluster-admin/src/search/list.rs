@@ -59,6 +59,12 @@ impl Cluster {
         }
         let outcomes = join_all(calls).await;
         let replies = replies(&mut survey, outcomes)?;
+        // An older node ignores the condition, and would answer with all mail.
+        let needs_encryption = request.filter.as_ref().is_some_and(|filter| filter.encryption != 0);
+        if needs_encryption && replies.values().flat_map(|reply| &reply.messages).any(|m| m.encryptions.is_empty()) {
+            let why = "encryption: needs cluster version 19 on every node";
+            return Err(CallError::Refused(tonic::Status::failed_precondition(why)));
+        }
         let gaps = survey.gaps(&[], replies.keys().copied());
         Ok(v1::MessagePage { gaps: Some(gaps), ..merge(replies.into_values(), limit as usize) })
     }

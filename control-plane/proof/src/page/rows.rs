@@ -5,8 +5,9 @@ use jiff::Timestamp;
 /// The names of a statement's lines with their labels. Other lines are only in the file.
 type Labels = &'static [(&'static str, &'static str)];
 
+const SENDER: Labels = &[("from", "Sender")];
+const ANSWERER: Labels = &[("pickup-answer", "Answer on the pick-up page from")];
 const MESSAGE: Labels = &[
-    ("from", "Sender"),
     ("given-from", "Handed in under the address"),
     ("given-author", "Author that the sender gave"),
     ("written-author", "Author that a rule of the server wrote"),
@@ -108,9 +109,16 @@ fn row(label: &'static str, name: &str, value: &str) -> Row {
         (Ok(at), _) if is_time => Row::new(label, &readable(at)),
         (_, Some("")) if name == "from" => Row::new(label, "none: the message is a notification"),
         (_, Some(address)) if matches!(name, "from" | "given-from" | "given-author") => Row::new(label, address),
+        _ if name == "pickup-answer" => Row::new(label, &answerer(value).unwrap_or_else(|| value.to_owned())),
         _ if name.ends_with("verification") => Row::new(label, &identity(value)),
         _ => Row::new(label, value),
     }
+}
+
+/// Returns the address behind the reply address in the From field of an answer.
+fn answerer(author: &str) -> Option<String> {
+    let address = author.strip_suffix('>')?.rsplit_once('<')?.1;
+    Some(sealane_policy::address_inside(&sealane_types::Mailbox::parse(address).ok()?)?.to_string())
 }
 
 /// Describes the result of checking the certificate of the server that answered.
@@ -135,7 +143,9 @@ fn by_label(section: &Section, labels: Labels) -> Vec<Row> {
 }
 
 pub(super) fn of_message(message: &Section) -> Vec<Row> {
-    by_label(message, MESSAGE)
+    // An answer has the null sender too, and is no notification.
+    let sender = if message.has("pickup-answer") { ANSWERER } else { SENDER };
+    [by_label(message, sender), by_label(message, MESSAGE)].concat()
 }
 
 /// Returns the technical details of how the message arrived.

@@ -80,7 +80,7 @@ impl Search for SearchRpc {
         let view = CallerView::of(&request)?;
         let r = request.into_inner();
         let filter = r.filter.unwrap_or_default();
-        let query = Query::new(&filter, &view.scope).map_err(invalid)?;
+        let query = Query::new(&filter, &view.scope).map_err(invalid)?.with_policy(self.policy.current().parsed);
         let before = (!r.before.is_empty()).then(|| message_id("before", &r.before));
         let before = before.transpose().map_err(invalid)?;
         let group = self.shard(r.shard)?;

@@ -173,7 +173,7 @@ impl AdminRpc {
     }
 
     /// Deletes the deferred offers and notices of withdrawn letters, which would lead to a closed link.
-    async fn cancel_announcements(&self, withdrawn: &LetterMap, actor: &str) {
+    pub(super) async fn cancel_announcements(&self, withdrawn: &LetterMap, actor: &str) {
         for letter in withdrawn.values() {
             let last = letter.last_result(letter.awaited_mail());
             let deferred = last.filter(|step| step.kind() == Kind::MailDeferred);

@@ -53,8 +53,8 @@ impl Pickup for PickupRpc {
     async fn advance(&self, request: Request<v1::PickupOp>) -> Result<Response<v1::PickupReply>, Status> {
         let op = request.into_inner();
         let id = parse_id(&op.message)?;
-        if matches!(op.step, None | Some(Step::ForgetBeforeMs(_))) {
-            return Err(Status::invalid_argument("step: register, notified, visit or keep"));
+        if matches!(op.step, None | Some(Step::ForgetBeforeMs(_) | Step::Resend(_))) {
+            return Err(Status::invalid_argument("step: register, notified, visit, keep or settle_read_receipt"));
         }
         let meta = self.led(GroupId::META)?;
         let now = self.groups.clock().confirmed_ms()?;

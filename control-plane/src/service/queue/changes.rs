@@ -95,7 +95,7 @@ impl AdminRpc {
     }
 
     /// Returns a shard that this node leads.
-    fn led(&self, id: GroupId) -> Result<Group, Status> {
+    pub(crate) fn led(&self, id: GroupId) -> Result<Group, Status> {
         let group = self.held(id)?;
         if group.leads().is_none() {
             let leader = group.view().leader;

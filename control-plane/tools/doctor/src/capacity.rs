@@ -4,7 +4,7 @@
 //! The findings are at most warnings, because mail flows meanwhile.
 mod assessment;
 
-use super::{Finding, advise, ok};
+use super::{Concern, Finding, advise, ok, runbook};
 use assessment::{Assessment, Cut, Outlook, Reach, Volume, assess};
 use sealane_admin_client::text::{age, size};
 use sealane_cluster_admin::{Cluster, NODE_TIMEOUT};
@@ -13,6 +13,8 @@ use sealane_wire::v1::{self, capacity_client::CapacityClient};
 
 /// The longest time for which the life of free space is given as a number, in milliseconds.
 const MAX_OUTLOOK_MS: u64 = 365 * DAY_MS;
+/// The default of `history.keep`, in milliseconds.
+const DEFAULT_KEEP_MS: u64 = 7 * DAY_MS;
 
 /// The names of the settings that limit one kind of record.
 #[derive(Clone, Copy)]
@@ -56,6 +58,10 @@ fn records(assessment: &Assessment) -> Vec<Finding> {
                 "follow the advice for the history, or set trace.retention, which nothing shortens, to \
                  at least history.keep ({keep})"
             );
+            // A site that has asked for more than the default relies on its proofs.
+            if assessment.proofs.keep_ms > DEFAULT_KEEP_MS {
+                finding = finding.with_concern(Concern::Fault).under(runbook::PROOFS);
+            }
         }
         finding
     } else {
@@ -97,9 +103,11 @@ fn reach(subject: &str, reach: &Reach, settings: Settings) -> Finding {
     }));
     let text = match shortfall.cut {
         Cut::Now => format!("{found}, although {keep}: {cause} cuts them short"),
-        Cut::Expected { age_ms } => {
-            format!("{found}; at today's rate {cause} will cut them to {}, although {keep}", age(age_ms))
-        }
+        Cut::Expected { age_ms, after_ms } => format!(
+            "{found}; at today's rate {cause} will cut them to {}, although {keep}. That begins in about {}",
+            age(age_ms),
+            age(after_ms)
+        ),
     };
     advise(subject, text, advice.join(", and "))
 }

@@ -1,7 +1,7 @@
 //! Checks the health of the cluster, as its nodes report it.
 use super::{
     Finding, advise, backups, bounce_surge, capacity, certified, clock_jumps, fail, held, identities, kept_volumes,
-    links, lost_bounces, moved, next_hops, ok, relay_health, renewals, replicas, revoked, routes, runbook,
+    lapsed_keys, links, lost_bounces, moved, next_hops, ok, relay_health, renewals, replicas, revoked, routes, runbook,
     stale_policy, suppression, timestamps, under, warn, webhooks, zones,
 };
 use sealane_admin_client::{
@@ -116,7 +116,8 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
     let snapshot = policy.as_ref().and_then(|set| blocking::in_place(|| PolicySnapshot::from_wire(set)).ok());
     let notices = snapshot.as_ref().map(PolicySnapshot::notice_settings);
     let snapshot = snapshot.unwrap_or_default();
-    let (bounces, surges) = tokio::join!(
+    let (lapses, bounces, surges) = tokio::join!(
+        Box::pin(lapsed_keys::check(cluster, &snapshot, now_ms())),
         Box::pin(lost_bounces::check(cluster, &snapshot, now_ms())),
         Box::pin(bounce_surge::check(cluster, snapshot.notices().effective_grace_ms(), now_ms()))
     );
@@ -139,6 +140,7 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
     appendix.extend(under(runbook::ISSUER, relay_health::issuers(&relays)));
     let first_expiry_ms = identities::first_expiry_ms(&view, &relays);
     appendix.extend(under(runbook::RENEWAL, renewals::check(&observations, first_expiry_ms, now_ms())));
+    appendix.extend(under(runbook::LAPSED_KEY, lapses));
     let is_complete = policy.is_some() && view.groups.iter().all(|group| group.quorum);
     ClusterReport { findings: all, policy, notices, is_complete, held_mail_gaps, relays, appendix }
 }

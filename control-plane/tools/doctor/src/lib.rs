@@ -27,6 +27,7 @@ mod finding;
 mod held;
 mod identities;
 mod kept_volumes;
+mod lapsed_keys;
 mod links;
 mod look_ups;
 mod lost_bounces;

@@ -127,6 +127,12 @@ pub fn is_encrypted(message: &[u8]) -> bool {
     encryption_format(message).is_some()
 }
 
+/// Whether a message has the form of encrypted mail, however weak or damaged its encryption is.
+pub fn has_encrypted_form(message: &[u8]) -> bool {
+    crate::ciphertext(message).is_some()
+        || matches!(outermost(&inside_signatures(message)), Layer::Closed(finding) if finding.encrypted != Encrypted::No)
+}
+
 /// Returns the format of the encryption, if the message [is encrypted](is_encrypted).
 pub fn encryption_format(message: &[u8]) -> Option<ContentFormat> {
     let inside = inside_signatures(message);

@@ -53,8 +53,8 @@ mod trust;
 
 pub use automatic::{is_automatic_reply, is_invitation};
 pub use check::{
-    check, encryption_format, is_encrypted, is_protected, is_signed, may_be_encrypted, readable_html, readable_text,
-    sender, signs_header, visible_recipients,
+    check, encryption_format, has_encrypted_form, is_encrypted, is_protected, is_signed, may_be_encrypted,
+    readable_html, readable_text, sender, signs_header, visible_recipients,
 };
 pub use cms::signed_content;
 pub use crl_service::answer_revocation_request;

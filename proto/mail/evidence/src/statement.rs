@@ -46,6 +46,9 @@ pub fn delivery(
     s.line("message-id", &entry.message_id);
     s.line("from", &format!("<{}>", envelope.reverse_path));
     s.rewritten_sender(&envelope, &entry);
+    if entry.is_pickup_answer() {
+        s.line("pickup-answer", &entry.author);
+    }
     s.line("size", &m.size.to_string());
     for (name, value) in manifest(&entry) {
         s.line(name, &value);

@@ -20,7 +20,7 @@ impl Code<'_> {
         let sender = style.sender(self.sender);
         let subject = language
             .pick(format!("Your code for the message from {name}"), format!("Ihr Code für die Nachricht von {name}"));
-        let mut mail = ComposedMail::new(style, &subject);
+        let mut mail = ComposedMail::on_behalf_of(self.sender, style, &subject);
         mail.paragraph(&language.pick(
             format!("This is your code for the message from {sender}:"),
             format!("Dies ist Ihr Code für die Nachricht von {sender}:"),

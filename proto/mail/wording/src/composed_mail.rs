@@ -21,12 +21,16 @@ pub(crate) enum Block {
 pub struct ComposedMail {
     pub(crate) language: Language,
     pub(crate) organisation: Option<String>,
+    /// The display name of MAILER-DAEMON if there is no organisation.
+    pub(crate) daemon_name: String,
     pub(crate) subject: String,
     pub(crate) blocks: Vec<Block>,
     /// The paragraphs of the domain's footer, each as its lines.
     pub(crate) footer: Vec<Vec<String>>,
     /// The file names and contents of the attachments.
     pub(crate) attachments: Vec<(&'static str, Vec<u8>)>,
+    /// The fields of a disposition notification (RFC 8098 section 3.1), if the mail is one.
+    pub(crate) disposition: Vec<(&'static str, String)>,
 }
 
 impl ComposedMail {
@@ -34,11 +38,20 @@ impl ComposedMail {
         Self {
             language: style.language,
             organisation: style.organisation.as_deref().map(one_line),
+            daemon_name: "Mail Delivery System".to_owned(),
             subject: one_line(subject),
             blocks: Vec::new(),
             footer: paragraphs(&style.texts.footer),
             attachments: Vec::new(),
+            disposition: Vec::new(),
         }
+    }
+
+    /// Begins a mail to somebody outside, who knows the `sender` of a message, and not its mail system.
+    pub(crate) fn on_behalf_of(sender: &str, style: &Style, subject: &str) -> Self {
+        // Spam filters take a whole address in a display name for a forgery.
+        let domain = sender.rsplit('@').next().unwrap_or(sender);
+        Self { daemon_name: one_line(domain), ..Self::new(style, subject) }
     }
 
     /// Returns the subject, not encoded.

@@ -45,13 +45,19 @@ impl ComposedMail {
             field(&mut out, name, value);
         }
         field(&mut out, "MIME-Version", "1.0");
-        if self.attachments.is_empty() {
+        let is_report = !self.disposition.is_empty();
+        if self.attachments.is_empty() && !is_report {
             out.extend(self.readable_part());
             return out;
         }
-        multipart(&mut out, "mixed", MIXED);
+        multipart(&mut out, if is_report { "report; report-type=disposition-notification" } else { "mixed" }, MIXED);
         delimiter(&mut out, MIXED, "");
         out.extend(self.readable_part());
+        if is_report {
+            delimiter(&mut out, MIXED, "");
+            out.extend_from_slice(b"Content-Type: message/disposition-notification\r\n\r\n");
+            self.disposition.iter().for_each(|(name, value)| field(&mut out, name, value));
+        }
         for (name, content) in &self.attachments {
             delimiter(&mut out, MIXED, "");
             let media_type = if name.ends_with(".txt") { "text/plain" } else { "application/octet-stream" };
@@ -66,7 +72,7 @@ impl ComposedMail {
         let is_daemon = address.starts_with("MAILER-DAEMON@");
         let name = self.organisation.as_deref();
         let mut out = Vec::new();
-        match name.or(is_daemon.then_some("Mail Delivery System")) {
+        match name.or(is_daemon.then_some(&self.daemon_name)) {
             Some(name) => {
                 out.extend_from_slice(b"From: ");
                 let column = out.len();

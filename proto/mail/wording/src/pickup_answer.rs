@@ -10,7 +10,7 @@ use mail_builder::headers::{Header, address::Address};
 /// The number of earlier messages that References names, apart from the one that is answered.
 const MAX_REFERENCES: usize = 10;
 const MAX_ID_BYTES: usize = 255;
-const MAX_SUBJECT_CHARS: usize = 200;
+pub(crate) const MAX_SUBJECT_CHARS: usize = 200;
 
 /// A file in an answer.
 #[derive(Debug, Clone, Copy)]
@@ -44,7 +44,7 @@ pub struct PickupAnswer<'a> {
 }
 
 /// Returns the message ids in the value of a field.
-fn ids(value: &str) -> impl DoubleEndedIterator<Item = &str> {
+pub(crate) fn ids(value: &str) -> impl DoubleEndedIterator<Item = &str> {
     let all = value.split_inclusive('>').filter_map(|part| part.get(part.rfind('<')?..));
     all.filter(|id| id.ends_with('>') && id.len() <= MAX_ID_BYTES && id.bytes().all(|b| b.is_ascii_graphic()))
 }

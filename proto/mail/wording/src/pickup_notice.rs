@@ -1,10 +1,10 @@
-//! The notice for a recipient to whom a message could not be encrypted or delivered.
+//! The notice for a recipient who reads a message in a browser.
 use crate::{ComposedMail, Style};
 
 /// Why a message is read in a browser.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PickupCause {
-    /// It has to be encrypted, and the recipient has no key.
+    /// It is confidential, and the recipient has no key, or it is too large to be encrypted.
     NoKey,
     /// The recipient has accepted it, and their mail server has not taken it.
     Undelivered,
@@ -33,16 +33,16 @@ impl PickupNotice<'_> {
         let sender = style.sender(self.sender);
         let subject =
             language.pick(format!("Protected message from {name}"), format!("Geschützte Nachricht von {name}"));
-        let mut mail = ComposedMail::new(style, &subject);
+        let mut mail = ComposedMail::on_behalf_of(self.sender, style, &subject);
         mail.paragraph(&match self.cause {
             PickupCause::NoKey => language.pick(
                 format!(
-                    "{sender} has sent you a protected message. It could not be encrypted for your \
-                     address, so you can read it in your browser instead."
+                    "{sender} has sent you a message. To keep it confidential, it is not in this mail: \
+                     you read it in your browser."
                 ),
                 format!(
-                    "{sender} hat Ihnen eine geschützte Nachricht gesendet. Sie ließ sich für Ihre \
-                     Adresse nicht verschlüsseln. Deshalb können Sie sie im Browser lesen."
+                    "{sender} hat Ihnen eine Nachricht gesendet. Damit sie vertraulich bleibt, steht sie \
+                     nicht in dieser E-Mail: Sie lesen sie im Browser."
                 ),
             ),
             PickupCause::Undelivered => language.pick(
@@ -57,6 +57,13 @@ impl PickupNotice<'_> {
             ),
         });
         mail.own_text(&style.texts.pickup);
+        mail.paragraph(language.pick(
+            "Read the message on the following page. It sends a short code to this mailbox, and \
+             never asks for a password or a payment.",
+            "Auf der folgenden Seite können Sie die Nachricht lesen. Die Seite sendet einen kurzen \
+             Code an dieses Postfach und fragt nie nach einem Passwort oder einer Zahlung.",
+        ));
+        mail.link(language.pick("Read the message", "Nachricht lesen"), self.link);
         let sent = style.date(self.sent);
         let until = style.date(self.available_until);
         mail.facts(&[
@@ -72,13 +79,6 @@ impl PickupNotice<'_> {
                  nennt die geltende Frist.",
             ));
         }
-        mail.paragraph(language.pick(
-            "Read the message on the following page. It sends a short code to this mailbox, and \
-             never asks for a password or a payment.",
-            "Auf der folgenden Seite können Sie die Nachricht lesen. Die Seite sendet einen kurzen \
-             Code an dieses Postfach und fragt nie nach einem Passwort oder einer Zahlung.",
-        ));
-        mail.link(language.pick("Read the message", "Nachricht lesen"), self.link);
         mail.paragraph(language.pick(
             "Save what you need while the message is available. It is not sent to you by mail.",
             "Speichern Sie, was Sie brauchen, solange die Nachricht abrufbar ist. Sie wird Ihnen \

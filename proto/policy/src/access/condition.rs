@@ -4,7 +4,7 @@
 use super::{
     Facts, Findings,
     comparisons::Comparisons,
-    content_reads::{ContentReads, HEADER, SIZE, SUBJECT},
+    content_reads::{ARRIVED_PROTECTED, ContentReads, HAS_LABEL, HAS_TAG, HEADER, SIZE, SUBJECT},
     cost,
     patterns::Patterns,
     values::{value, variables},
@@ -106,6 +106,9 @@ impl Condition {
         if self.has_large_pattern && !rule.has_large_pattern {
             return Err("has a pattern above the size limit of 64 KiB: set has_large_pattern".into());
         }
+        if self.content.reads_requests() && !rule.reads_requests {
+            return Err("has hasTag, hasLabel or arrivedProtected: set reads_requests".into());
+        }
         Ok(())
     }
 
@@ -198,7 +201,7 @@ impl Condition {
 
     /// Whether the condition reads `to`, and nothing else.
     pub(super) fn reads_only_recipient(&self) -> bool {
-        self.reads.iter().eq(&["to"]) && self.content.fields.is_empty() && !self.content.has_size
+        self.reads.iter().eq(&["to"]) && self.content.is_empty()
     }
 
     /// Whether the condition reads an SPF, DKIM, DMARC or ARC result.
@@ -311,7 +314,7 @@ impl Analysis {
                 if !self.items.contains(name) {
                     let fact = FACTS.iter().find(|fact| *fact == name);
                     let fact = fact.ok_or_else(|| {
-                        let known = self.known(&FACTS, &[SUBJECT, SIZE]);
+                        let known = self.known(&FACTS, &[SUBJECT, SIZE, ARRIVED_PROTECTED]);
                         unknown(name, "nothing to read", &known)
                     })?;
                     self.reads.insert(fact);
@@ -324,7 +327,7 @@ impl Analysis {
                 let name = call.func_name.as_str();
                 let is_operator = !name.starts_with(|c: char| c.is_ascii_alphabetic());
                 if !is_operator && !FUNCTIONS.contains(&name) {
-                    let known = self.known(&FUNCTIONS, &[HEADER]);
+                    let known = self.known(&FUNCTIONS, &[HEADER, HAS_TAG, HAS_LABEL]);
                     return Err(unknown(name, "no function", &known));
                 }
                 let mut steps = 0;

@@ -1,17 +1,23 @@
-//! What the condition of a Flow rule reads of the content: `subject`, `size` and `header('Name')`.
+//! What the condition of a Flow rule reads of the content: `subject`, `size`, `header('Name')`, `hasTag('word')`,
+//! `hasLabel('name')` and `arrivedProtected`.
 //!
-//! Each field becomes a variable when the condition is parsed, so a relay knows in advance which
+//! Each field and each test becomes a variable when the condition is parsed, so a relay knows in advance which
 //! fields to decode. Values are in lower case, like all that conditions read. The condition's own
 //! texts are put into the same form, or `header('X-Spam-Flag') == 'YES'` would never hold.
+use super::requests::{LABELS_FIELD, has_label, has_tag, tag_word};
 use crate::address::fold;
 use cel::{
     Value,
     common::ast::{CallExpr, Expr, LiteralValue},
+    parser::Expression,
 };
 
 pub(super) const SUBJECT: &str = "subject";
 pub(super) const SIZE: &str = "size";
+pub(super) const ARRIVED_PROTECTED: &str = "arrivedProtected";
 pub(super) const HEADER: &str = "header";
+pub(super) const HAS_TAG: &str = "hasTag";
+pub(super) const HAS_LABEL: &str = "hasLabel";
 /// Maximum bytes of a field name, which must fit on a line of 78 with its colon and a space.
 const MAX_NAME_BYTES: usize = 76;
 
@@ -21,6 +27,20 @@ pub(super) struct ContentReads {
     /// The names of the fields, in lower case.
     pub(super) fields: Vec<String>,
     pub(super) has_size: bool,
+    pub(super) has_arrival: bool,
+    /// The words of `hasTag`.
+    pub(super) tags: Vec<String>,
+    /// The ids and names of `hasLabel`.
+    labels: Vec<String>,
+}
+
+/// What conditions can read of a message only at its end. `None` is not known.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct WholeMessage<'a> {
+    pub(crate) size: Option<u64>,
+    pub(crate) arrived_protected: Option<bool>,
+    /// The subjects of the messages that a bounce returns.
+    pub(crate) returned_subjects: &'a [String],
 }
 
 /// Whether `name` is a field name (RFC 5322 section 3.6.8). An asterisk is refused, because its
@@ -40,6 +60,11 @@ fn variable(field: &str) -> String {
     format!("{field}:")
 }
 
+/// Returns the variable for a call of `function` with this `argument`.
+fn test_variable(function: &str, argument: &str) -> String {
+    format!("{function}({argument})")
+}
+
 impl ContentReads {
     /// Replaces the fields in `condition` with variables, and makes its texts ignore case.
     pub(super) fn mark(condition: &mut Expr) -> Result<Self, String> {
@@ -50,16 +75,39 @@ impl ContentReads {
 
     /// Returns the variables with their values. `fields` has an entry for each of `self.fields`. What is not known is
     /// left out, so the condition fails unless the other side of an `&&` or `||` decides it.
-    pub(super) fn variables(&self, fields: &[Option<&str>], size: Option<u64>) -> Vec<(String, Value)> {
-        let fields = self.fields.iter().zip(fields).filter_map(|(name, text)| Some((variable(name), (*text)?.into())));
-        let size = size.filter(|_| self.has_size).map(|size| i64::try_from(size).unwrap_or(i64::MAX));
-        let size = size.map(|size| (SIZE.to_owned(), Value::Int(size)));
-        fields.chain(size).collect()
+    pub(super) fn variables(&self, fields: &[Option<&str>], whole: WholeMessage<'_>) -> Vec<(String, Value)> {
+        let mut all: Vec<(String, Value)> = Vec::new();
+        for (name, text) in self.fields.iter().zip(fields).filter_map(|(name, text)| Some((name, (*text)?))) {
+            all.push((variable(name), text.into()));
+            for word in self.tags.iter().filter(|_| name == SUBJECT) {
+                let is_tagged = has_tag(text, word) || whole.returned_subjects.iter().any(|one| has_tag(one, word));
+                all.push((test_variable(HAS_TAG, word), is_tagged.into()));
+            }
+            for label in self.labels.iter().filter(|_| name == LABELS_FIELD) {
+                all.push((test_variable(HAS_LABEL, label), has_label(text, label).into()));
+            }
+        }
+        let size = whole.size.filter(|_| self.has_size).map(|size| i64::try_from(size).unwrap_or(i64::MAX));
+        all.extend(size.map(|size| (SIZE.to_owned(), Value::Int(size))));
+        let arrival = whole.arrived_protected.filter(|_| self.has_arrival);
+        all.extend(arrival.map(|is_protected| (ARRIVED_PROTECTED.to_owned(), is_protected.into())));
+        all
     }
 
     /// Returns the variables for a message without any field.
     pub(super) fn samples(&self) -> Vec<(String, Value)> {
-        self.variables(&vec![Some(""); self.fields.len()], Some(1))
+        let whole = WholeMessage { size: Some(1), arrived_protected: Some(false), returned_subjects: &[] };
+        self.variables(&vec![Some(""); self.fields.len()], whole)
+    }
+
+    /// Whether the condition reads nothing of the content.
+    pub(super) fn is_empty(&self) -> bool {
+        self.fields.is_empty() && !self.has_size && !self.has_arrival
+    }
+
+    /// Whether the condition needs the mark `reads_requests`.
+    pub(super) fn reads_requests(&self) -> bool {
+        self.has_arrival || !self.tags.is_empty() || !self.labels.is_empty()
     }
 
     fn field(&mut self, name: &str) -> Expr {
@@ -74,10 +122,29 @@ impl ContentReads {
     fn visit(&mut self, expression: &mut Expr) -> Result<(), String> {
         match expression {
             Expr::Ident(name) if name == SUBJECT => *expression = self.field(SUBJECT),
-            Expr::Ident(name) => self.has_size |= name == SIZE,
+            Expr::Ident(name) => {
+                self.has_size |= name == SIZE;
+                self.has_arrival |= name == ARRIVED_PROTECTED;
+            }
             Expr::Literal(LiteralValue::String(text)) => *text = fold(text.inner()).into(),
             Expr::Call(call) if call.func_name == HEADER => {
-                *expression = self.field(field_name(call)?);
+                let name = text_argument(call).filter(|name| is_field_name(name));
+                let wrong = "header takes a field name in quotes and without a colon: write header('List-Id')";
+                *expression = self.field(name.ok_or(wrong)?);
+            }
+            Expr::Call(call) if call.func_name == HAS_TAG => {
+                let word = text_argument(call).map(|tag| tag_word(&comparable(tag))).filter(|word| !word.is_empty());
+                let word = word.ok_or("hasTag takes a word in quotes: write hasTag('secure')")?;
+                self.field(SUBJECT);
+                *expression = Expr::Ident(test_variable(HAS_TAG, &word));
+                self.tags.push(word);
+            }
+            Expr::Call(call) if call.func_name == HAS_LABEL => {
+                let label = text_argument(call).map(comparable).filter(|label| !label.is_empty());
+                let label = label.ok_or("hasLabel takes an id or a name in quotes: write hasLabel('Confidential')")?;
+                self.field(LABELS_FIELD);
+                *expression = Expr::Ident(test_variable(HAS_LABEL, &label));
+                self.labels.push(label);
             }
             Expr::Call(call) => self.visit_call(call)?,
             Expr::Select(select) => self.visit(&mut select.operand.expr)?,
@@ -113,12 +180,10 @@ impl ContentReads {
     }
 }
 
-fn field_name(call: &CallExpr) -> Result<&str, String> {
-    if let (None, [argument]) = (&call.target, call.args.as_slice())
-        && let Expr::Literal(LiteralValue::String(name)) = &argument.expr
-        && is_field_name(name.inner())
-    {
-        return Ok(name.inner());
+/// Returns the argument of a function that takes one text in quotes.
+fn text_argument(call: &CallExpr) -> Option<&str> {
+    match (&call.target, call.args.as_slice()) {
+        (None, [Expression { expr: Expr::Literal(LiteralValue::String(text)), .. }]) => Some(text.inner()),
+        _ => None,
     }
-    Err("header takes a field name in quotes and without a colon: write header('List-Id')".into())
 }

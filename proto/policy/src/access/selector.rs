@@ -1,6 +1,6 @@
 //! The conditions of an Access rule without its decision. Flow rules select mail with them.
 use super::{
-    Facts, Findings, Lookup, check,
+    Facts, Findings, Lookup, WholeMessage, check,
     condition::{Condition, Dialect},
     reach::{Addresses, Reach},
     rule::Rule,
@@ -37,13 +37,15 @@ impl Selector {
         checked.or_else(|why| err("if", why))
     }
 
-    /// Validates the `if` of a document that is being applied, including its cost. Returns whether it
-    /// has a large pattern.
-    pub(crate) fn check_cost(text: &str) -> Result<bool, String> {
-        match Condition::read(text, Dialect::Flow)? {
-            Some(condition) => condition.check_cost().map(|()| condition.has_large_pattern()),
-            None => Ok(false),
-        }
+    /// Validates the `if` of a rule that is being applied, including its cost. It also marks a rule that older relays
+    /// cannot load.
+    pub(crate) fn check_new(spec: &mut v1::AccessRule) -> Result<(), String> {
+        let Some(condition) = Condition::read(&spec.condition, Dialect::Flow)? else {
+            return Ok(());
+        };
+        spec.has_large_pattern = condition.has_large_pattern();
+        spec.reads_requests = condition.content().reads_requests();
+        condition.check_cost()
     }
 
     /// Compiles the conditions of a validated rule.
@@ -66,6 +68,15 @@ impl Selector {
 
     pub(crate) fn reads_size(&self) -> bool {
         self.0.condition().is_some_and(|c| c.content().has_size)
+    }
+
+    pub(crate) fn reads_arrival(&self) -> bool {
+        self.0.condition().is_some_and(|c| c.content().has_arrival)
+    }
+
+    /// Returns the words that `if` looks for with `hasTag`.
+    pub(crate) fn tags(&self) -> &[String] {
+        self.0.condition().map_or(&[], |c| &c.content().tags)
     }
 
     /// Whether `if` reads an SPF, DKIM, DMARC or ARC result.
@@ -105,7 +116,7 @@ impl Selector {
         let facts = Facts::of_addresses(listener_role, &from, to);
         let addresses = Addresses::alone(policy, &from, to);
         let pending = self.select(&facts, &Findings::default(), &addresses);
-        pending.is_some_and(|pending| self.holds(&pending, &[], None, &[]) == Ok(true))
+        pending.is_some_and(|pending| self.holds(&pending, &[], WholeMessage::default(), &[]) == Ok(true))
     }
 
     /// Returns what `if` needs of a recipient, or `None` if `to` does not match it.
@@ -130,13 +141,13 @@ impl Selector {
         &self,
         pending: &Pending,
         fields: &[Option<&str>],
-        size: Option<u64>,
+        whole: WholeMessage<'_>,
         results: &[(&str, &str)],
     ) -> Result<bool, String> {
         let (Some(condition), Some(values)) = (self.0.condition(), &pending.values) else {
             return Ok(true);
         };
-        let content = condition.content().variables(fields, size);
+        let content = condition.content().variables(fields, whole);
         let reach = values.narrow(&self.0, condition, &pending.reach, &content, results)?;
         Ok(reach != Reach::NONE)
     }

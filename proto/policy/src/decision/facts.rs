@@ -60,7 +60,15 @@ impl<'a> Message<'a> {
 
     /// Whether `reader` gets no message without a key. A Content rule turns a preference into that.
     pub(super) fn needs_key(&self, reader: &Reader<'_>) -> bool {
-        !reader.is_own_mailbox && self.policy.needs_key(reader.owed)
+        !reader.is_own_mailbox && (self.policy.needs_key(reader.owed) || self.would_be_downgraded(reader))
+    }
+
+    /// Whether `reader` has lost its key, and `neverDowngrade` therefore turns a preference into a requirement.
+    pub(super) fn would_be_downgraded(&self, reader: &Reader<'_>) -> bool {
+        reader.has_had_key
+            && reader.key.formats() == Formats::NONE
+            && self.policy.never_downgrades(reader.owed)
+            && !self.is_exempt(reader)
     }
 
     /// Whether a web page may stand in for the mail. It has no signature or encryption for a rule to accept.

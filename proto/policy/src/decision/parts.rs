@@ -5,7 +5,7 @@
 //! | those who are excepted, or for whom the relay decrypts | they need no key, whatever the others need |
 //! | those with another format | they may be unable to read that of the others |
 //! | each blind copy that is encrypted | an encrypted message names the keys of all who can read it |
-//! | with `separately`, those with each kind of key | one without it would leave all in clear, or have all refused |
+//! | with `separately` or `neverDowngrade`, those with each kind of key | one without it would leave all in clear, or have all refused |
 use super::{
     Formats, Message, Reader,
     table::{self, Decision, EncryptionFacts, Need},
@@ -47,7 +47,8 @@ fn apart_from_blind_copies<'r, 'o>(readers: Part<'r, 'o>) -> Vec<Part<'r, 'o>> {
 impl Message<'_> {
     /// Whether [`Self::parts`] can return several, for any content and any header.
     pub fn may_have_parts(&self, readers: &[&Reader<'_>]) -> bool {
-        readers.len() > 1 && (self.by_form(readers).len() > 1 || readers.iter().any(|r| is_encrypted_for(r)))
+        let stands_apart = |r: &&Reader<'_>| is_encrypted_for(r) || self.would_be_downgraded(r);
+        readers.len() > 1 && (self.by_form(readers).len() > 1 || readers.iter().any(stands_apart))
     }
 
     /// Splits the recipients in one domain into those who can share a content.
@@ -63,7 +64,14 @@ impl Message<'_> {
     pub fn pickups<'r, 'o>(&self, part: &[&'r Reader<'o>]) -> (Part<'r, 'o>, Part<'r, 'o>) {
         let picks_up = |reader: &Reader<'_>, need: Option<Need>| {
             let own = self.encryption_facts(&[reader], Formats::NONE);
-            table::encryption(EncryptionFacts { need: need.unwrap_or(own.need), ..own }) == Decision::PickUp
+            let is_too_large = reader.owed.is_too_large && self.may_pick_up(reader);
+            match table::encryption(EncryptionFacts { need: need.unwrap_or(own.need), ..own }) {
+                Decision::PickUp => true,
+                Decision::Encrypt(_) => is_too_large,
+                // The link needs no key, so nothing has to wait for one.
+                Decision::Defer(_) | Decision::Refuse(_) => is_too_large && self.needs_key(reader),
+                Decision::AlreadyEncrypted | Decision::InClear(_) => false,
+            }
         };
         // If the content has to be encrypted for one who gets it, nobody without a key could read it.
         let is_encrypted = part.iter().any(|r| is_required(r) && !picks_up(r, None));
@@ -78,7 +86,7 @@ impl Message<'_> {
     fn by_kind_of_key<'r, 'o>(&self, part: Part<'r, 'o>) -> Vec<Part<'r, 'o>> {
         let documents: BTreeSet<_> = part.iter().flat_map(|r| &r.owed.documents).collect();
         let mut rules = documents.into_iter().filter_map(|name| self.policy.protections().of(name));
-        if !rules.any(|rule| rule.document().separately) {
+        if !rules.any(|rule| rule.document().separately || rule.document().never_downgrade) {
             return vec![part];
         }
         let (pickups, sent) = self.pickups(&part);

@@ -27,6 +27,13 @@ impl ServedDomains {
         let style = served.and_then(|served| served.letters.as_deref());
         style.unwrap_or_else(|| LazyLock::force(&DEFAULT_STYLE))
     }
+
+    /// Returns the style of a site whose domains all have the same one.
+    pub fn common_style(&self) -> Option<&Style> {
+        let mut styles = self.iter().map(|(_, served)| served.letters.as_deref());
+        let first = styles.next()??;
+        styles.all(|other| other == Some(first)).then_some(first)
+    }
 }
 
 impl PolicySnapshot {

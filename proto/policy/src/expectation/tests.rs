@@ -29,6 +29,10 @@ const ANN: &str = "submitter: exchange, from: ann@law.example";
 struct NoKeys;
 
 impl KeyLookup for NoKeys {
+    fn has_had_key(&self, _: &str, _: &str) -> bool {
+        false
+    }
+
     fn recipient(&self, _: &v1::ProtectionDocument, _: &[String]) -> RecipientKeys {
         RecipientKeys::default()
     }

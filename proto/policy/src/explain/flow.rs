@@ -39,7 +39,13 @@ pub(super) fn matches(
             continue;
         }
         let missing = given.is_header_complete.then_some("");
-        match candidate.evaluate_known(&given.message, missing, given.message.size, &given.results) {
+        match candidate.evaluate_known(
+            &given.message,
+            missing,
+            given.message.size,
+            arrived_protected(given),
+            &given.results,
+        ) {
             Ok(found) => matches.extend(found),
             Err(why) => {
                 let what = unknown(rule, given).ok_or_else(|| Refusal::new(&why.reply(), by()))?;
@@ -65,10 +71,20 @@ pub(super) fn rewrite(
     (!is_withheld).then_some(rewrite)
 }
 
+/// Whether the message is encrypted, as far as its Content-Type field tells. `None` if that field is not known.
+fn arrived_protected(given: &Given<'_>) -> Option<bool> {
+    let is_encrypted = |value: &str| value.starts_with("multipart/encrypted") || value.contains("enveloped-data");
+    let is_known = given.is_header_complete || given.message.has_field("content-type");
+    is_known.then(|| given.message.values("content-type").any(is_encrypted))
+}
+
 /// Names a part of the message that the rule reads and that is not given.
 fn unknown(rule: &FlowRule, given: &Given<'_>) -> Option<String> {
     if rule.reads_size() && given.message.size.is_none() {
         return Some("the size".to_owned());
+    }
+    if rule.reads_arrival() && arrived_protected(given).is_none() {
+        return Some("the content-type field".to_owned());
     }
     let is_unknown = |name: &&String| !given.is_header_complete && !given.message.has_field(name);
     Some(format!("the {} field", rule.fields().iter().find(is_unknown)?))

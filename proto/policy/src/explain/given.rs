@@ -55,6 +55,10 @@ pub trait KeyLookup: fmt::Debug {
     /// that is not known.
     fn has_learnt(&self, document: &ProtectionDocument, address: &str) -> Option<bool>;
 
+    /// Whether a canonical address is known to have an entry among the learnt certificates that is not blocked.
+    /// `domain` is that of the entry.
+    fn has_had_key(&self, domain: &str, address: &str) -> bool;
+
     /// Returns the formats in which `document` has a key for an author with these `names`, the most specific first, and
     /// why the S/MIME certificate cannot sign now, if it cannot.
     fn signing(&self, document: &ProtectionDocument, names: &[String]) -> (Formats, Option<String>);

@@ -88,7 +88,7 @@ pub(super) fn explain(
     out: &mut Explanation,
 ) -> Result<Applied, Refusal> {
     let flow = envelope.flow.clone().unwrap_or_default();
-    let described = draft.store_protection(policy, authors, envelope, |mail, plan| {
+    let described = draft.store_protection(policy, authors, given.message.size.unwrap_or(0), envelope, |mail, plan| {
         describe(policy, mail, &plan, (author, &flow), given, out)
     });
     let is_required = |number| envelope.plan.as_ref().is_some_and(|plan| plan.requires_encryption(number));
@@ -120,7 +120,16 @@ fn describe(
             let (key, is_own_mailbox) = known[index].assuming(has_key);
             let (named, address) = &names[index];
             let is_shown = !flow.is_copy(mail.recipients[index].number);
-            Reader { index, named, address, owed: &plan.owed[index], key, is_shown, is_own_mailbox }
+            Reader {
+                index,
+                named,
+                address,
+                owed: &plan.owed[index],
+                key,
+                has_had_key: known[index].has_had_key,
+                is_shown,
+                is_own_mailbox,
+            }
         };
         let readers = (0..known.len()).map(reader).collect();
         Rehearsal { message, author, signing_fault: signing_fault.as_deref(), readers }
@@ -144,7 +153,9 @@ fn describe(
             Encryption::Required | Encryption::Preferred => "preferred",
         };
         let signature = matches!(best, Ok(Some(Treatment { signature: Ok(_), .. })));
-        delivery.pickup = matches!(worst, Ok(None)).then(|| source(document.clone(), "encrypt.otherwise"));
+        let field = if reader.owed.is_too_large { "pickup.above" } else { "encrypt.otherwise" };
+        delivery.pickup =
+            (matches!(worst, Ok(None)) || matches!(best, Ok(None))).then(|| source(document.clone(), field));
         let protection = OwedProtection { document, encryption, signature };
         delivery.protection = (signature || encryption != "never").then_some(protection);
         let leaving = leaving(&best);

@@ -1,11 +1,11 @@
 //! What an explanation knows of one recipient's keys. It looks where a relay does: in the policy, among the learnt
 //! certificates, and at what the recipient's domain publishes.
-use super::{Given, KeyLookup};
+use super::Given;
 use crate::{
     Encryption, MailboxKeys, Owed, PolicySnapshot,
     decision::{Formats, KeyFormat, KeyState},
 };
-use sealane_records::v1::Omission;
+use sealane_records::v1::{LearntKey, Omission, ProtectionDocument};
 use sealane_types::Mailbox;
 
 /// The places in which a relay would look for a key, and of which nothing is known.
@@ -23,6 +23,7 @@ pub(super) struct KnownKeys {
     formats: Formats,
     /// The fingerprints of those that would be chosen, as far as the policy has them.
     chosen: Vec<Vec<u8>>,
+    pub(super) has_had_key: bool,
     pub(super) unknown: Option<KeySources>,
     /// The keys with which the relay decrypts for it, if it does.
     decrypting: Option<MailboxKeys>,
@@ -48,7 +49,13 @@ impl KnownKeys {
         if known.formats == Formats::NONE && owed.encryption != Encryption::Never {
             // A published key must not replace one that has expired in the policy.
             let looks_up = !is_listed && policy.deciding_rule(owed).is_some_and(|rule| rule.looks_up());
-            known.look_further(has_learnt(policy, mailbox, owed, keys), looks_up, given.has_published_key);
+            let address = policy.domains().canonical(mailbox).text();
+            let learning = learning_document(policy, mailbox, owed);
+            let mut sources =
+                learning.map(|own| own.name.as_str()).into_iter().chain(looks_up.then_some(LearntKey::PUBLISHED));
+            known.has_had_key = is_listed || sources.any(|source| keys.has_had_key(source, &address));
+            let has_learnt = learning.map_or(Some(false), |document| keys.has_learnt(document, &address));
+            known.look_further(has_learnt, looks_up, given.has_published_key);
         }
         known
     }
@@ -90,10 +97,8 @@ impl KeySources {
     }
 }
 
-fn has_learnt(policy: &PolicySnapshot, mailbox: &Mailbox, owed: &Owed, keys: &dyn KeyLookup) -> Option<bool> {
+/// Returns the document whose learnt certificates count for `mailbox`.
+fn learning_document<'a>(policy: &'a PolicySnapshot, mailbox: &Mailbox, owed: &Owed) -> Option<&'a ProtectionDocument> {
     let mut documents = owed.documents.iter().filter_map(|name| Some(policy.protections().of(name)?.document()));
-    match documents.find(|document| document.learning.is_some()).filter(|_| policy.is_outsider(mailbox)) {
-        Some(document) => keys.has_learnt(document, &policy.domains().canonical(mailbox).text()),
-        None => Some(false),
-    }
+    documents.find(|document| document.learning.is_some()).filter(|_| policy.is_outsider(mailbox))
 }

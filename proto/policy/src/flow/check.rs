@@ -41,7 +41,7 @@ pub(crate) fn check(x: &v1::FlowDocument) -> Result<(), FieldError> {
 /// Refuses conditions that cost too much. [`check`] must let them pass in stored documents.
 pub(crate) fn check_cost(x: &v1::FlowDocument) -> Result<(), FieldError> {
     for when in x.rules.iter().filter_map(|rule| rule.when.as_ref()) {
-        Selector::check_cost(&when.condition).or_else(|why| err("rules", format!("{}: if: {why}", when.name)))?;
+        Selector::check_new(&mut when.clone()).or_else(|why| err("rules", format!("{}: if: {why}", when.name)))?;
     }
     Ok(())
 }

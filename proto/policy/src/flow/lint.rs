@@ -1,6 +1,9 @@
 //! Warnings about Flow rules that are valid but probably a mistake.
 use super::{Action, FlowRule, name_of};
-use crate::{ContentRule, ListenerRole, PolicySnapshot, access::applies_to};
+use crate::{
+    ContentRule, ListenerRole, PolicySnapshot,
+    access::{Selector, applies_to, comparable, has_tag},
+};
 use sealane_records::v1::{self, tls_requirement::Level};
 use sealane_types::Mailbox;
 
@@ -71,6 +74,9 @@ fn about(action: Action<'_>, when: &v1::AccessRule, policy: &PolicySnapshot) -> 
         {
             vec!["there is no Protection document, so all mail that this rule matches is refused".to_owned()]
         }
+        Action::SubjectPrefix(prefix) if is_unknown_tag(prefix, when, policy) => {
+            vec![format!("no rule with encrypt takes {prefix:?} for its tag, so a reply would leave in clear")]
+        }
         Action::HideClient
         | Action::KeepReplyTo
         | Action::Encrypt(_)
@@ -81,6 +87,16 @@ fn about(action: Action<'_>, when: &v1::AccessRule, policy: &PolicySnapshot) -> 
         | Action::Reject(_)
         | Action::Hold(_) => Vec::new(),
     }
+}
+
+/// Whether a rule marks protected mail with a `prefix` that the rules which encrypt by a tag do not recognise.
+fn is_unknown_tag(prefix: &str, when: &v1::AccessRule, policy: &PolicySnapshot) -> bool {
+    let encrypting = policy.all_flow_rules().filter(|rule| rule.actions().any(|a| matches!(a, Action::Encrypt(_))));
+    let words: Vec<_> = encrypting.flat_map(|rule| rule.selector().tags()).collect();
+    let reply = comparable(&format!("Re: {prefix}Results"));
+    !words.is_empty()
+        && !words.iter().any(|word| has_tag(&reply, word))
+        && Selector::new("", when.clone()).reads_arrival()
 }
 
 fn mailboxes(addresses: &[String]) -> impl Iterator<Item = Mailbox> {

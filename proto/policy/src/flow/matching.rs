@@ -2,7 +2,7 @@
 use super::{Action, FlowRule};
 use crate::{
     CanonicalAddress, Draft, Facts, Findings, ListenerRole, Lookup, PolicySnapshot, RuleBudget,
-    access::{Addresses, Pending, comparable},
+    access::{Addresses, Pending, WholeMessage, comparable},
 };
 use sealane_types::{Mailbox, Reply};
 use std::{
@@ -19,6 +19,9 @@ const MAX_COMBINATIONS: usize = 128;
 pub struct ReceivedMessage {
     /// The size in bytes as the client sent it, once that is known.
     pub size: Option<u64>,
+    /// Whether it came encrypted or from the pick-up page, once that is known.
+    pub arrived_protected: Option<bool>,
+    returned_subjects: Vec<String>,
     /// The distinct values of each field, by its name in lower case.
     fields: BTreeMap<String, BTreeSet<String>>,
 }
@@ -33,6 +36,11 @@ impl ReceivedMessage {
     /// Records a header field whose `value` is as the message has it.
     pub fn add_encoded_field(&mut self, name: &str, value: &[u8]) {
         self.add_field(name, &sealane_message::decode_field_text(value));
+    }
+
+    /// Records the subject of a message that this one returns. `value` is as that message has it.
+    pub fn add_returned_subject(&mut self, value: &[u8]) {
+        self.returned_subjects.push(comparable(&sealane_message::decode_field_text(value)));
     }
 
     /// Appends to each recorded subject a further line, which is as the message has it.
@@ -155,24 +163,26 @@ impl Candidate {
     /// repeated, it suffices that the condition holds for one of them, because mail programs
     /// disagree on which they show.
     pub fn evaluate(&self, message: &ReceivedMessage, results: &[(&str, &str)]) -> Result<Option<Match>, Undecided> {
-        self.evaluate_known(message, Some(""), message.size.or(Some(0)), results)
+        self.evaluate_known(message, Some(""), message.size.or(Some(0)), message.arrived_protected, results)
     }
 
-    /// Like [`Self::evaluate`], with the value of the fields that `message` lacks, and its size. It fails if the result
+    /// Like [`Self::evaluate`], with the value of the fields that `message` lacks, its size and its form. It fails if the result
     /// depends on one of these that is `None`.
     pub(crate) fn evaluate_known(
         &self,
         message: &ReceivedMessage,
         missing: Option<&str>,
         size: Option<u64>,
+        arrived_protected: Option<bool>,
         results: &[(&str, &str)],
     ) -> Result<Option<Match>, Undecided> {
         let rule = &self.rule;
         let combinations = message.combinations(rule.fields(), missing).ok_or(Undecided::RepeatedFields)?;
+        let whole = WholeMessage { size, arrived_protected, returned_subjects: &message.returned_subjects };
         let mut recipients: Option<Vec<u32>> = None;
         for (pending, positions) in &self.groups {
             for fields in &combinations {
-                let holds = rule.selector.holds(pending, fields, size, results);
+                let holds = rule.selector.holds(pending, fields, whole, results);
                 let undecided = |why| Undecided::Condition { rule: rule.key().to_owned(), why };
                 if holds.map_err(undecided)? {
                     recipients.get_or_insert_default().extend(positions);

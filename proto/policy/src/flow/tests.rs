@@ -118,6 +118,22 @@ fn a_rule_asks_for_certified_delivery_of_submissions_only() {
 }
 
 #[test]
+fn a_prefix_for_protected_mail_must_be_a_tag_that_asks_for_encryption() {
+    let with = |prefix: &str| {
+        let keep = format!("name: keep, if: arrivedProtected, subjectPrefix: '{prefix}'");
+        flow(&["name: tag, if: \"hasTag('secure')\", encrypt: required", &keep])
+    };
+    let is_warned = |prefix| hints(&read(&with(prefix)).unwrap()).iter().any(|hint| hint.contains("leave in clear"));
+    assert_eq!(["[secure] ", "Secure: ", "[sicher] "].map(is_warned), [false, false, true]);
+    for (media_type, rules) in [("application/pkcs7-mime; smime-type=enveloped-data", 1), ("text/plain", 0)] {
+        let mut given = Given::default();
+        given.message.add_field("Content-Type", media_type);
+        let answer = explain_message(&policy(&with("[secure] ")), &inbound("ann@clinic.example"), &given);
+        assert_eq!(answer.flow.len(), rules);
+    }
+}
+
+#[test]
 fn a_rule_for_an_alias_holds_the_message_but_routes_no_mailbox() {
     let rule = "name: r, to: ward@clinic.example, hold: x, route: other.example";
     let answer = crate::explain(&policy(&flow(&[rule])), &inbound("ward@clinic.example"));

@@ -192,7 +192,7 @@ impl YamlFlowRule {
             condition: self.condition,
         };
         let mut when = conditions.into_wire()?;
-        when.has_large_pattern = Selector::check_cost(&when.condition).or_else(|why| wrong("if", why))?;
+        Selector::check_new(&mut when).or_else(|why| wrong("if", why))?;
         let submitters = take_words("submitter", self.submitter, &mut when.empty_conditions);
         let encrypt = self.encrypt.map_or(Ok(AskedEncryption::None), |word| match word.0.as_str() {
             "true" | "require" => Ok(AskedEncryption::Required),

@@ -8,7 +8,10 @@
 //! `h` is 40 bits of HMAC-SHA-256 over both addresses, in base32. An address does not expire, because it gives its
 //! author no right that a submitter lacks. It lives on in mailboxes whatever becomes of the policy, so it is known by
 //! its form in any domain, and refused if it cannot be honoured.
-use crate::{CanonicalAddress, PolicySnapshot, ProtectionRule, domain::srs::joined};
+use crate::{
+    CanonicalAddress, PolicySnapshot, ProtectionRule,
+    domain::srs::{joined, original_at_provider},
+};
 use aws_lc_rs::{constant_time, hmac};
 use sealane_mutants::mutant;
 use sealane_records::v1::PickupAnswers;
@@ -87,7 +90,8 @@ impl PolicySnapshot {
     /// Returns the addresses that stand for `recipient` in an answer to `author`. Returns `None` if there can be no
     /// answer: the author's domain takes none, or the author has no mailbox in a served domain.
     pub fn reply_address(&self, author: &Mailbox, recipient: &Mailbox) -> Option<ReplyAddress> {
-        let answering = self.answering(author).filter(|of| !of.answers.secret.is_empty())?;
+        let answering =
+            self.answering(author).filter(|of| !of.answers.secret.is_empty() && !is_reply_address(author))?;
         let domains = self.domains();
         domains.accepts(author).ok()?;
         domains.mailboxes(author).ok()?.iter().find(|mailbox| domains.is_local(mailbox))?;
@@ -138,6 +142,13 @@ impl PolicySnapshot {
 /// Whether `address` has the whole form of a reply address.
 pub fn is_reply_address(address: &Mailbox) -> bool {
     parse(address).is_some()
+}
+
+/// Returns the address that a reply address or an SRS address stands for, without verifying it.
+pub fn address_inside(address: &Mailbox) -> Option<Mailbox> {
+    let inside = |outer: &Mailbox| parse(outer).map(|(_, inner)| inner).or_else(|| original_at_provider(outer));
+    // A forwarder may have rewritten a reply address, or another forwarder's. Each step shortens the address.
+    std::iter::successors(inside(address), inside).last()
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use crate::{
 use schemars::JsonSchema;
 use sealane_records::v1::{Learning, OpenpgpKey, PickupAnswers, ProtectionDocument};
 use sealane_types::HOUR_MS;
+use sealane_yaml::ByteSize;
 use serde::{Deserialize, Serialize};
 
 /// How the relays sign, encrypt and decrypt a domain's mail. See docs/content.md.
@@ -118,6 +119,10 @@ struct YamlEncrypt {
     /// `reject`. See docs/pickup.md.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     otherwise: Option<Word>,
+    /// With `true`, a recipient under `prefer` who has had a key gets no mail in clear: without a valid key,
+    /// `otherwise` applies. It implies `separately`. Default: `false`. See docs/keys.md#when-a-partners-key-ends.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    never_downgrade: bool,
     /// Learns partners' S/MIME certificates from their signed mail. Default: nothing is learnt. See
     /// docs/keys.md#learn-partners-certificates.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -167,6 +172,13 @@ struct YamlPickup {
     /// the relays. Default: this document's.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     reply_domain: Option<String>,
+    /// The size, such as `25MB`, above which a message is picked up instead of being encrypted. It is compared with
+    /// the message as it was submitted, and encryption adds two fifths to that. Default: none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    above: Option<Word>,
+    /// With `true`, a sender who has asked for a read receipt gets one when the message is opened. Default: `false`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    read_receipts: bool,
 }
 
 /// The values of `encrypt.otherwise`, and whether each means pick-up.
@@ -198,6 +210,7 @@ impl Default for YamlEncrypt {
             openpgp_keys: String::new(),
             look_up: true,
             otherwise: None,
+            never_downgrade: false,
             learn: None,
         }
     }
@@ -226,8 +239,10 @@ impl YamlLearn {
 }
 
 impl YamlPickup {
-    /// Returns the lifetime of a link in milliseconds, and the settings for answers.
-    fn into_wire(self) -> Result<(u64, Option<Box<PickupAnswers>>), ConversionError> {
+    /// Returns a document that has only these settings.
+    fn into_wire(self) -> Result<ProtectionDocument, ConversionError> {
+        let above = self.above.map(|size| size.0.parse::<ByteSize>()).transpose();
+        let above = above.or_else(|why| wrong("pickup.above", why))?;
         let lifetime_ms = self.lifetime.map(|text| span("pickup.lifetime", &text)).transpose()?;
         if !self.answers && self.reply_domain.is_some() {
             return wrong("pickup.replyDomain", "needs answers: true");
@@ -235,8 +250,14 @@ impl YamlPickup {
         let domain = stored_domain(&self.reply_domain.unwrap_or_default().to_lowercase());
         let answers =
             PickupAnswers { secret: String::new(), domain: domain.or_else(|e| wrong("pickup.replyDomain", e))? };
-        // 0 would stand for the default, and escape the check of the range.
-        Ok((lifetime_ms.map_or(0, |ms| ms.max(1)), self.answers.then(|| Box::new(answers))))
+        Ok(ProtectionDocument {
+            // 0 would stand for the default, and escape the check of the range.
+            link_lifetime_ms: lifetime_ms.map_or(0, |ms| ms.max(1)),
+            pickup_above_bytes: above.map_or(0, |size| size.0.max(1)),
+            answers: self.answers.then(|| Box::new(answers)),
+            read_receipts: self.read_receipts,
+            ..Default::default()
+        })
     }
 
     fn readable(document: &ProtectionDocument) -> Self {
@@ -245,6 +266,8 @@ impl YamlPickup {
             lifetime: (document.link_lifetime_ms > 0).then(|| ms(document.link_lifetime_ms)),
             answers: document.answers.is_some(),
             reply_domain: domain.filter(|domain| !domain.is_empty()),
+            above: (document.pickup_above_bytes > 0).then(|| Word(document.pickup_above_bytes.to_string())),
+            read_receipts: document.read_receipts,
         }
     }
 }
@@ -272,7 +295,6 @@ impl YamlProtection {
             .map(|text| parse_keyword("exempt", &text, kinds))
             .collect::<Result<Vec<_>, _>>()?;
         let algorithms = self.algorithms.unwrap_or_default();
-        let (link_lifetime_ms, answers) = self.pickup.unwrap_or_default().into_wire()?;
         let mut document = ProtectionDocument {
             name: stored_domain(&self.name).or_else(|e| wrong("name", e))?,
             smime,
@@ -298,9 +320,8 @@ impl YamlProtection {
             hide_subject: addresses("encrypt.hideSubject", encrypt.hide_subject)?,
             revocations_pem: encrypt.revocations_pem,
             learning: encrypt.learn.map(YamlLearn::into_wire).transpose()?,
-            link_lifetime_ms,
-            answers,
-            relies_on_others: false,
+            never_downgrade: encrypt.never_downgrade,
+            ..self.pickup.unwrap_or_default().into_wire()?
         };
         document.relies_on_others = has_section && lacking(&document, false).is_err();
         Ok(document)
@@ -318,6 +339,7 @@ impl YamlProtection {
             openpgp_keys: document.recipient_keys.clone(),
             look_up: !document.only_given && !document.no_keys,
             otherwise: document.pickup.then(|| Word("pickup".to_owned())),
+            never_downgrade: document.never_downgrade,
             learn: document.learning.as_deref().map(YamlLearn::readable),
         };
         let sign = YamlSign {

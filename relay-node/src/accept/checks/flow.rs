@@ -117,6 +117,8 @@ impl FlowRules {
 struct Run {
     candidates: Vec<Candidate>,
     recipient_count: usize,
+    /// Whether the message comes from `<>`, and so may return another one.
+    may_be_bounce: bool,
     message: ReceivedMessage,
     /// The total size of the fields in `message`, in bytes.
     field_bytes: usize,
@@ -142,6 +144,7 @@ impl Run {
             (!candidates.is_empty()).then(|| Self {
                 candidates,
                 recipient_count,
+                may_be_bounce: envelope.reverse_path.is_null(),
                 message: ReceivedMessage::default(),
                 field_bytes: 0,
                 rewrite: Rewrite::default(),
@@ -156,9 +159,26 @@ impl Run {
         self.candidates.iter().map(Candidate::rule)
     }
 
+    fn reads_body(&self, rule: &FlowRule) -> bool {
+        rule.reads_arrival() || (rule.reads_tags() && self.may_be_bounce)
+    }
+
+    /// Records what conditions read of the whole message.
+    fn read_body(&mut self, cx: Context<'_>, whole: &[u8]) {
+        let is_answer = cx.envelope.client.pickup.is_some();
+        blocking::if_large(whole.len(), || {
+            if self.rules().any(FlowRule::reads_arrival) {
+                self.message.arrived_protected = Some(is_answer || sealane_content::has_encrypted_form(whole));
+            }
+            if self.may_be_bounce && self.rules().any(FlowRule::reads_tags) {
+                self.field_bytes += fields::read_returned_subjects(whole, &mut self.message);
+            }
+        });
+    }
+
     fn needs(&self) -> Needs {
         let needs = |rule: &FlowRule| {
-            if rule.edits_header() && rule.needs_end() {
+            if self.reads_body(rule) || (rule.edits_header() && rule.needs_end()) {
                 Needs::WholeBody
             } else if rule.edits_header() || !rule.fields().is_empty() {
                 Needs::Header
@@ -225,6 +245,9 @@ impl Run {
     }
 
     async fn finish(&mut self, cx: Context<'_>, message: &mut Message<'_>) -> Result<Verdict, Refused> {
+        if self.rules().any(|rule| self.reads_body(rule)) {
+            self.read_body(cx, &message.staged.as_ref().ok_or_else(Refused::unchecked)?.bytes);
+        }
         let results = message.results.sender.as_ref().map(|facts| facts.named());
         let results: &[_] = results.as_ref().map_or(&[], |all| all);
         let matches = self.matches(|_| true, results)?;

@@ -85,6 +85,7 @@ impl Check for Planning {
     async fn finish(&mut self, cx: Context<'_>, message: &mut Message<'_>) -> Result<Verdict, Refused> {
         self.authors.append(&mut message.results.given_authors);
         let policy = &cx.envelope.policy;
+        let size = message.size();
         let envelope = &mut message.envelope;
         let draft = &cx.envelope.draft;
         let authors = &self.authors;
@@ -96,7 +97,7 @@ impl Check for Planning {
         blocking::if_large(work(envelope), || draft.store_paths(policy, authors, envelope));
         resolve_copies(cx, envelope).await;
         message.results.protection = blocking::if_large(work(envelope), || {
-            draft.store_protection(policy, authors, envelope, |mail, plan| {
+            draft.store_protection(policy, authors, size, envelope, |mail, plan| {
                 Box::new(OutboundMessage::planned(policy, mail, plan))
             })
         });

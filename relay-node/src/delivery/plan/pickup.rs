@@ -6,7 +6,7 @@ use crate::{
         engine::{DeliveryEngine, Ended},
         send::converse::Ending,
     },
-    protection::{Lookup, OutboundMessage},
+    protection::{Lookup, MessageFacts, OutboundMessage},
     queue::lease::{ControlPlane, Lease, LeaseClock, LeasedRecipient, RecipientOutcome},
 };
 use sealane_content::MAX_MESSAGE_BYTES;
@@ -55,7 +55,7 @@ impl<C: ControlPlane> DeliveryEngine<C> {
     }
 
     /// Returns the indexes of the lease's recipients that are to pick the message up. The content is
-    /// read only if one of them lacks a key.
+    /// read only if there may be any.
     async fn without_keys(
         &self,
         lease: &Lease,
@@ -70,16 +70,12 @@ impl<C: ControlPlane> DeliveryEngine<C> {
         let messages = slice::from_mut(&mut outbound);
         let discovered = self.protector.look_up(policy, messages, Lookup::Delivery).await;
         let now = world::now_ms() / 1000;
-        let keyless = blocking::in_place(|| self.protector.pickups(policy, &outbound, &discovered, now));
-        if keyless.is_empty() {
-            return Ok(keyless);
+        let pickups = |facts: Option<&MessageFacts>| self.protector.pickups(policy, &outbound, facts, &discovered, now);
+        if blocking::in_place(|| pickups(None)).is_empty() {
+            return Ok(BTreeSet::new());
         }
         let _reservation = self.protector.reserve(size).ok_or(Ending::NoMemory)?;
         let message = self.whole(lease, clock, true).await?.unwrap_or_default();
-        // What its sender has encrypted needs no key.
-        if blocking::if_large(size, || sealane_content::is_encrypted(&message)) {
-            return Ok(BTreeSet::new());
-        }
-        Ok(keyless)
+        Ok(blocking::in_place(|| pickups(Some(&MessageFacts::of(&message)))))
     }
 }

@@ -354,7 +354,7 @@ impl Certifier {
         let discovered = protector.look_up(policy, messages, Lookup::Delivery).await;
         blocking::in_place(|| {
             let facts = MessageFacts::of(message);
-            if !facts.is_encrypted() && !protector.pickups(policy, &outbound, &discovered, now).is_empty() {
+            if !protector.pickups(policy, &outbound, Some(&facts), &discovered, now).is_empty() {
                 return Ok(Some(WITHHELD_COPY.into()));
             }
             let plan = protector.plan(policy, &outbound, &facts, &discovered, now)?;

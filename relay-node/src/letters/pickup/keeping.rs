@@ -23,6 +23,10 @@ use sealane_wording::{PickupCause, PickupNotice};
 
 const NO_URL: &str = "pickup.url is not set in the configuration of the relay node";
 
+fn message_link(lease: &Lease, recipient: &LeasedRecipient) -> Subject {
+    Subject { id: lease.key.id, recipient: recipient.number, kind: PickupKind::Message }
+}
+
 impl Pickups {
     /// Keeps a leased message for these recipients, and returns their outcomes. `is_copy` is true if
     /// a Flow rule added them.
@@ -66,7 +70,11 @@ impl Pickups {
         is_copy: bool,
         policy: &PolicySnapshot,
     ) -> anyhow::Result<v1::Letter> {
-        let letter = letter_of(self.notify(lease, recipient, is_copy, policy).await?);
+        let link = self.notify(lease, recipient, is_copy, policy).await?;
+        if !is_copy {
+            self.settle_read_receipt(lease, message_link(lease, recipient), &link, policy).await?;
+        }
+        let letter = letter_of(link);
         let notice = v1::LetterMailKind::Notice;
         if !letter.is_certified || letter.is_open() || letter.awaited_mail() != notice {
             return Ok(letter);
@@ -85,7 +93,7 @@ impl Pickups {
         is_copy: bool,
         policy: &PolicySnapshot,
     ) -> anyhow::Result<v1::PickupReply> {
-        let subject = Subject { id: lease.key.id, recipient: recipient.number, kind: PickupKind::Message };
+        let subject = message_link(lease, recipient);
         let plan = lease.plan.as_deref().cloned().unwrap_or_default();
         // Forwarded mail with a sender of ours may be a forgery, so the notice must not speak in that name.
         let from = lease.envelope.reverse_path.mailbox().filter(|from| !plan.forwarded || policy.is_outsider(from));
@@ -98,11 +106,11 @@ impl Pickups {
             deadline_ms: period.latest_end_ms,
             period_ms: period.length_ms,
             is_forwarded: plan.forwarded,
-            domain: if from.is_none() { plan.protecting_domain } else { String::new() },
+            domain: if from.is_none() || plan.forwarded { plan.protecting_domain } else { String::new() },
             ..new_registration(lease, recipient.number)
         }));
         let reply = self.client.advance(&op).await?;
-        if reply.notified || reply.state() != PickupState::Waiting {
+        if reply.notified || !matches!(reply.state(), PickupState::Waiting | PickupState::Opened) {
             return Ok(reply);
         }
         let registration = reply.registration.unwrap_or_default();

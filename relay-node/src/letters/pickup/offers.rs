@@ -92,15 +92,15 @@ impl Pickups {
         policy: &PolicySnapshot,
     ) -> RecipientOutcome {
         let subject = subject(lease.key.id, recipient.number);
-        let notify = async {
+        let follow = async {
             let link = self.client.advance(&subject.op(Step::Notified(false))).await?;
-            let registration = link.registration.unwrap_or_default();
-            self.mail_notice(subject, &registration, "", policy).await
+            self.settle_read_receipt(lease, subject, &link, policy).await?;
+            if kept.is_open() && !recipient.awaits_pickup {
+                self.mail_notice(subject, &link.registration.unwrap_or_default(), "", policy).await?;
+            }
+            anyhow::Ok(())
         };
-        if kept.is_open()
-            && !recipient.awaits_pickup
-            && let Err(e) = notify.await
-        {
+        if let Err(e) = follow.await {
             return HopFailure::own((4, 3, 0), format!("pick-up: {e:#}")).for_recipient(recipient.number);
         }
         outcome(recipient, &letter::result(&recipient.mailbox, kept, world::now_ms()))

@@ -36,7 +36,6 @@ use sealane_client::PickupError;
 use sealane_pickup_view::{Conversation, MessageView};
 use sealane_policy::PolicySnapshot;
 use sealane_wire::v1::PickupVerdict;
-use sealane_wording::Style;
 use serde::Deserialize;
 use std::{sync::Arc, time::Duration};
 use tokio::{sync::watch, time::timeout};
@@ -91,7 +90,7 @@ async fn show(State(site): State<Site>, Path(token): Path<String>, uri: Uri, fie
     let look = Action::Look(headers::session(&fields));
     let (link, visit, screens) = match site.visit(&token, look, &fields).await {
         Ok(found) => found,
-        Err(response) => return *response,
+        Err(miss) => return miss.response(),
     };
     let Some(size) = readable_size(&visit) else {
         let has_code = visit.reply.tries_left > 0;
@@ -102,25 +101,27 @@ async fn show(State(site): State<Site>, Path(token): Path<String>, uri: Uri, fie
         };
         return page.response();
     };
-    if uri.query() == Some(AFTER_ANSWER) {
-        return screens.answer_sent().response();
-    }
+    let is_answered = uri.query() == Some(AFTER_ANSWER);
     let writer = screens.clone();
     let until_ms = deadline_ms(&visit);
     let answers = site.clone();
     let session = headers::session(&fields);
     let render = move |message: Vec<u8>| {
+        let addresses = answers.addresses(&Conversation::of(&message), &visit);
+        let addressee = addresses.as_ref().map(|(addressee, _)| addressee.as_given());
+        if is_answered {
+            return ((), writer.answer_sent(addressee).html().into_bytes());
+        }
         let mut page = writer.message(MessageView::of(&message), message.len(), until_ms);
         writer.qualify_author(&mut page, &visit);
-        let addresses = answers.addresses(&Conversation::of(&message), &visit);
-        let form = addresses.map(|(author, _)| {
-            writer.answer_form(author.as_given(), &answer::token(&session), answers.max_answer_bytes())
-        });
+        let form =
+            addressee.map(|to| writer.answer_form(Some(to), &answer::token(&session), answers.max_answer_bytes()));
         writer.offer_answer(&mut page, form);
         ((), page.html().into_bytes())
     };
     match site.pickups.contents.read(link.subject, size, render).await {
         Ok(((), html)) => headers::response(StatusCode::OK, headers::HTML, html),
+        Err(_) if is_answered => screens.answer_sent(None).response(),
         Err(e) => failure(&screens, &e),
     }
 }
@@ -129,7 +130,7 @@ async fn show_body(State(site): State<Site>, Path(token): Path<String>, uri: Uri
     let look = Action::Look(headers::session(&fields));
     let (link, visit, screens) = match site.visit(&token, look, &fields).await {
         Ok(found) => found,
-        Err(response) => return *response,
+        Err(miss) => return miss.response(),
     };
     let Some(size) = readable_size(&visit) else {
         return headers::redirect(&link.path());
@@ -160,7 +161,7 @@ async fn submit(State(site): State<Site>, Path(token): Path<String>, fields: Hea
     let action = action.unwrap_or(Action::Look(Bytes::new()));
     let (link, visit, screens) = match site.visit(&token, action, &fields).await {
         Ok(found) => found,
-        Err(response) => return *response,
+        Err(miss) => return miss.response(),
     };
     let path = link.path();
     let session = &visit.reply.session;
@@ -190,7 +191,7 @@ async fn download(
     let look = Action::Look(headers::session(&fields));
     let (link, visit, screens) = match site.visit(&token, look, &fields).await {
         Ok(found) => found,
-        Err(response) => return *response,
+        Err(miss) => return miss.response(),
     };
     let Some(size) = readable_size(&visit) else {
         return headers::redirect(&link.path());
@@ -210,31 +211,40 @@ async fn download(
     }
 }
 
+/// A visit that has found no link.
+#[derive(Debug)]
+struct Miss {
+    screens: Screens,
+    /// `None` if the link does not exist.
+    error: Option<PickupError>,
+}
+
+impl Miss {
+    fn response(&self) -> Response {
+        self.error.as_ref().map_or_else(|| self.screens.unknown().response(), |error| failure(&self.screens, error))
+    }
+}
+
 impl Site {
-    /// Carries out a visit. The error is the response if the link is wrong or the cluster does not
-    /// answer.
+    /// Carries out a visit. It fails if the link is wrong or the cluster does not answer.
     async fn visit(
         &self,
         token: &str,
         action: Action,
         fields: &HeaderMap,
-    ) -> Result<(Link, Visit, Screens), Box<Response>> {
+    ) -> Result<(Link, Visit, Screens), Box<Miss>> {
         let language = headers::language(fields);
-        let Some(link) = Link::parse(token) else {
-            let screens = Screens::new(&Style::default(), language, None);
-            return Err(Box::new(screens.unknown().response()));
-        };
-        let plain = Screens::new(&Style::default(), language, Some(&link));
         let policy = self.policy.borrow().clone();
-        let Some(policy) = policy else {
-            return Err(Box::new(plain.unavailable().response()));
+        let link = Link::parse(token);
+        let miss = |error| {
+            let style = policy.as_ref().and_then(|policy| policy.domains().common_style()).cloned();
+            Box::new(Miss { screens: Screens::new(&style.unwrap_or_default(), language, link.as_ref()), error })
         };
-        let visit = self.pickups.visit(&link, action, policy.clone()).await;
-        let visit = visit.map_err(|e| Box::new(failure(&plain, &e)))?;
-        let Some(registration) = &visit.reply.registration else {
-            return Err(Box::new(plain.unknown().response()));
-        };
-        let (_, style) = sender_of(registration, &policy);
+        let link = link.clone().ok_or_else(|| miss(None))?;
+        let no_policy = || miss(Some(PickupError::Unavailable("there is no policy yet".to_owned())));
+        let policy = policy.as_ref().ok_or_else(no_policy)?;
+        let visit = self.pickups.visit(&link, action, policy.clone()).await.map_err(|e| miss(Some(e)))?;
+        let (_, style) = sender_of(visit.reply.registration.as_ref().ok_or_else(|| miss(None))?, policy);
         let screens = Screens::new(style, language, Some(&link)).after(&visit);
         Ok((link, visit, screens))
     }

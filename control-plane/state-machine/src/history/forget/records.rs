@@ -46,7 +46,9 @@ fn role(person: &impl Person, envelope: Option<&v1::Envelope>, entry: Option<&v1
     let of_letter = letter.into_iter().flat_map(|l| [&l.sender, &l.submitter]);
     let senders = envelope.map(|e| &e.reverse_path).into_iter().chain(logins).chain(of_letter);
     let original = entry.and_then(v1::EntryRecord::original_sender);
-    if senders.map(String::as_str).chain(original).any(|sender| person.has_address(sender)) {
+    // The relay has written the From field of an answer, which stands for its writer.
+    let answerer = entry.filter(|e| e.is_pickup_answer()).and_then(|e| Some(e.author_parts()?.1));
+    if senders.map(String::as_str).chain(original).chain(answerer).any(|sender| person.has_address(sender)) {
         return Role::Owner;
     }
     let mut own = Vec::new();

@@ -42,6 +42,8 @@ pub(super) fn transition(t: &impl ReadTables, op: &v1::PickupOp, now: u64) -> Re
     match step {
         Step::Register(_) => link.record.closed = is_over && !link.is_offer(),
         Step::Notified(notified) => link.record.notified |= *notified,
+        Step::Resend(_) => link.record.notified &= is_over || link.is_offer(),
+        Step::SettleReadReceipt(_) => link.record.is_read_receipt_settled = true,
         Step::Keep(keeping) if link.is_offer() => advance(&mut reply, kept(keeping), now),
         Step::Visit(visit) if pickup_codes::is_same(&visit.secret, &link.registration.secret) => {
             answer = link.visit(visit, &mut reply, now);
@@ -154,6 +156,7 @@ impl Link {
         reply.registration = Some(registration);
         reply.tries_left = pickup_codes::tries_left(&self.record, now);
         reply.notified = self.record.notified;
+        reply.is_read_receipt_settled = self.record.is_read_receipt_settled;
         reply.opened_at_ms = self.record.opened_at_ms;
     }
 

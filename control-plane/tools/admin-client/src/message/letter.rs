@@ -115,3 +115,17 @@ impl LetterStep {
         }
     }
 }
+
+/// Says what has been done to a pick-up link, and whether its recipient had opened the message.
+pub fn describe_change(request: &v1::ChangeLinkRequest, reply: &v1::ChangeLinkReply) -> String {
+    let recipient = &request.recipient;
+    let opened = match reply.opened_at_ms {
+        0 => "The message had not been opened there.".to_owned(),
+        ms => format!("The message had been opened there at {}.", crate::text::date(ms - ms % 1000)),
+    };
+    match request.action() {
+        v1::change_link_request::Action::Resend => format!("The notice is mailed to {recipient} again. {opened}"),
+        _ if reply.is_sender_told => format!("The link of {recipient} is withdrawn. {opened} The sender is told."),
+        _ => format!("The link of {recipient} is withdrawn. {opened} Tell the sender, who takes no bounce for it."),
+    }
+}

@@ -2,6 +2,7 @@
 mod events;
 mod history;
 pub(super) mod labels;
+mod link;
 mod results;
 mod search;
 #[cfg(test)]
@@ -17,7 +18,7 @@ use axum::{
     Router,
     extract::Path,
     response::{IntoResponse, Response},
-    routing::get,
+    routing::{get, post},
 };
 use history::History;
 use http::{
@@ -53,6 +54,8 @@ pub(super) fn routes() -> Router {
         .route("/messages/{id}", get(message_page))
         .route("/messages/{id}/live", get(live_history))
         .route("/messages/{id}/proof", get(proof))
+        .route("/messages/{id}/link", post(link::change))
+        .route("/messages/{id}/link/confirm", post(link::confirm))
 }
 
 #[derive(Template)]
@@ -192,6 +195,7 @@ async fn fetch_history(visit: Visit, id: MessageId) -> Result<History, StatusPag
         return Err(unknown_message());
     };
     history.gaps = Gaps::new(found.gaps.as_ref());
+    history.may_change_links = visit.may(Ability::ChangeLink);
     history.token = visit.csrf().to_owned();
     Ok(history)
 }

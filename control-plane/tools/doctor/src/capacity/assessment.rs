@@ -51,8 +51,8 @@ pub(super) struct Shortfall {
 pub(super) enum Cut {
     /// Records are being deleted before their time.
     Now,
-    /// At today's rate, records will last only this long.
-    Expected { age_ms: u64 },
+    /// At today's rate, the deletions will begin in `after_ms`, and records will then last only `age_ms`.
+    Expected { age_ms: u64, after_ms: u64 },
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -198,7 +198,8 @@ impl ShardRecords<'_> {
         }
         // A day's total does not tell what a shorter time holds. A cut shows within that time anyway.
         let age_ms = scale(DAY_MS, limit, self.today);
-        (keep_ms >= DAY_MS && age_ms < keep_ms).then_some(Cut::Expected { age_ms })
+        let after_ms = scale(DAY_MS, limit.saturating_sub(self.kept.unwrap_or_default().count), self.today);
+        (keep_ms >= DAY_MS && age_ms < keep_ms).then_some(Cut::Expected { age_ms, after_ms })
     }
 
     /// Returns the number of records in the configured time: at today's rate, or at that of the kept

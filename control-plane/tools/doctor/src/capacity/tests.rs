@@ -84,7 +84,7 @@ fn following_the_advice_ends_the_warnings_at_once() {
 fn a_count_that_todays_rate_will_reach_is_named_before_it_cuts() {
     let expected = "warn: records go back 24h; at today's rate history.messages (1000000) will cut them to 5d";
     let found = about(&[even(100_000, DAY, 100_000)], "history");
-    assert_has(&found, &[expected, "to 1800000 "]);
+    assert_has(&found, &[expected, "That begins in about 4d", "to 1800000 "]);
 }
 
 #[test]

@@ -13,6 +13,8 @@ pub enum Problem {
     MailboxDisabled,
     MailboxFull,
     TooLarge,
+    /// It is too large in the form in which this mail system has encrypted it.
+    TooLargeEncrypted,
     Unreachable,
     NoTls,
     /// The remote host refused the message by its policy.
@@ -45,6 +47,12 @@ impl Problem {
             Self::TooLarge => (
                 "The message is larger than the receiving mail server takes.",
                 "Die Nachricht ist für den empfangenden Mailserver zu groß.",
+            ),
+            Self::TooLargeEncrypted => (
+                "The message was encrypted, which has made it more than a third larger.\n\
+                 It is now larger than the receiving mail server takes.",
+                "Die Nachricht wurde verschlüsselt und ist dadurch um mehr als ein Drittel gewachsen. \
+                 Damit ist sie für den empfangenden Mailserver zu groß.",
             ),
             Self::Unreachable => {
                 ("The receiving mail server could not be reached.", "Der empfangende Mailserver war nicht erreichbar.")
@@ -89,6 +97,10 @@ impl Problem {
             Self::TooLarge => (
                 "Send a smaller one, for example with a link in the place of an attachment.",
                 "Senden Sie eine kleinere, zum Beispiel mit einem Link statt eines Anhangs.",
+            ),
+            Self::TooLargeEncrypted => (
+                "Send smaller attachments, or spread them over several messages.",
+                "Senden Sie kleinere Anhänge, oder verteilen Sie sie auf mehrere Nachrichten.",
             ),
             Self::NoTls => (
                 "Ask the recipient to show this report to the administrator there.",

@@ -167,6 +167,7 @@ fn reports_match_their_golden_files() {
         Problem::MailboxDisabled,
         Problem::MailboxFull,
         Problem::TooLarge,
+        Problem::TooLargeEncrypted,
         Problem::Unreachable,
         Problem::NoTls,
         Problem::RemotePolicy,

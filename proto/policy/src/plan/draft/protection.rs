@@ -98,11 +98,13 @@ impl Draft {
         }
     }
 
-    /// Stores what each recipient is owed. If that is anything, returns what `read` makes of the plan.
+    /// Stores what each recipient of a message of `size` bytes is owed. If that is anything, returns what `read` makes
+    /// of the plan.
     pub fn store_protection<T>(
         &self,
         policy: &PolicySnapshot,
         authors: &[DomainName],
+        size: u64,
         envelope: &mut v1::Envelope,
         read: impl FnOnce(&Mail<'_>, ProtectionPlan) -> T,
     ) -> Option<T> {
@@ -115,7 +117,13 @@ impl Draft {
         if !record.unresolved.is_empty() {
             record.pending = policy.pending_protection(&mail);
         }
-        let result = policy.plan_protection(&mail).map(|plan| {
+        let result = policy.plan_protection(&mail).map(|mut plan| {
+            for (to, owed) in mail.recipients.iter().zip(&mut plan.owed) {
+                let above = policy.deciding_rule(owed).map_or(0, |rule| rule.document().pickup_above_bytes);
+                // No person would open the link of an archive's copy.
+                let may_pick_up = owed.encryption != Encryption::Never && !envelope.is_copy(to.number);
+                owed.is_too_large = may_pick_up && (1..size).contains(&above);
+            }
             policy.store_plan(&mail, &plan, &mut record);
             read(&mail, plan)
         });

@@ -41,7 +41,7 @@ pub(super) struct Promises {
     encryption: BTreeSet<u32>,
     /// They have a key for encryption that is required, other than a learnt one.
     keys: BTreeSet<u32>,
-    /// Whether any of them picks the message up, or may have to once a CRL has arrived.
+    /// Whether any of them picks the message up, or may have to once delivery has looked for their keys.
     has_pickup: bool,
 }
 
@@ -79,7 +79,10 @@ impl Protection {
     /// Looks up the recipients' keys. `has_rules` is true if Content rules apply to the message, in
     /// which case keys for optional encryption matter too.
     pub(super) async fn look_up(&mut self, policy: &PolicySnapshot, has_rules: bool) -> DiscoveredKeys {
-        let lookup = if has_rules || self.copies.plan.is_signature_asked { Lookup::All } else { Lookup::Required };
+        let may_refuse =
+            |outbound: &OutboundMessage| outbound.never_downgrades(policy) && !outbound.allows_pickup(policy);
+        let needs_all = has_rules || self.copies.plan.is_signature_asked || self.messages.iter().any(may_refuse);
+        let lookup = if needs_all { Lookup::All } else { Lookup::Required };
         self.protector.look_up(policy, &mut self.messages, lookup).await
     }
 
@@ -97,12 +100,8 @@ impl Protection {
         let mut out = Protected::default();
         // Recipients who will pick the message up need no key.
         let sent = |outbound: OutboundMessage| {
-            let mut pickups = self.protector.pickups(policy, &outbound, discovered, now);
-            if facts.is_encrypted() {
-                pickups.clear();
-            }
-            out.promises.has_pickup |=
-                !pickups.is_empty() || outbound.recipients.iter().any(|r| r.relies_on_learning());
+            let pickups = self.protector.pickups(policy, &outbound, Some(&facts), discovered, now);
+            out.promises.has_pickup |= !pickups.is_empty() || outbound.may_pick_up_later(policy);
             outbound.without(&pickups)
         };
         let parts = |outbound| self.protector.parts(policy, outbound, &facts, discovered, now);

@@ -36,6 +36,7 @@ impl FlowRules {
             fields::read(earlier.message, &names, &mut outside)?;
             run.field_bytes = fields::read(content, &names, &mut run.message)?;
             run.message.size = Some(earlier.message.len() as u64);
+            run.message.arrived_protected = Some(true);
             for found in run.matches(|_| true, earlier.results)? {
                 // Any other condition would now see the edits of rules, and not the message as it arrived.
                 let is_changed = found.rule.fields().iter().any(|name| !outside.agrees_with(&run.message, name));

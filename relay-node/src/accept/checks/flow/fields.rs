@@ -1,6 +1,6 @@
 //! Reads the header fields that conditions name.
 use crate::{accept::Refused, metrics::Refusal};
-use sealane_message::{Header, Limits};
+use sealane_message::{Fields, Header, Limits};
 use sealane_policy::ReceivedMessage;
 use sealane_runtime::blocking;
 use std::collections::BTreeSet;
@@ -8,6 +8,9 @@ use std::collections::BTreeSet;
 /// The maximum size of all fields of one name, in bytes. More is refused and not cut off, or padding
 /// would hide a text from a rule.
 const MAX_FIELD_BYTES: usize = 64 << 10;
+/// The maximum number of subjects that are read in a bounce, and the bytes that are read of each.
+const MAX_RETURNED_SUBJECTS: usize = 16;
+const MAX_RETURNED_SUBJECT_BYTES: usize = 4 << 10;
 
 /// Records the fields called `names` in `message`, and returns their size in bytes. `staged` begins
 /// with the whole header. One that exceeds the default [`Limits`] is refused, which also bounds the
@@ -31,4 +34,20 @@ pub(super) fn read(staged: &[u8], names: &BTreeSet<&str>, message: &mut Received
         }
         Ok(total)
     })
+}
+
+/// Records the subjects in a bounce, and returns their size in bytes. Every line is looked at, because some servers
+/// attach the original, and others quote it in their text.
+pub(super) fn read_returned_subjects(bounce: &[u8], message: &mut ReceivedMessage) -> usize {
+    const START: &[u8] = b"subject:";
+    let lines = memchr::memchr_iter(b'\n', bounce).filter_map(|at| bounce.get(at + 1..));
+    let subjects = lines.filter(|rest| rest.get(..START.len()).is_some_and(|name| name.eq_ignore_ascii_case(START)));
+    let mut total = 0;
+    for rest in subjects.take(MAX_RETURNED_SUBJECTS) {
+        let field = Fields::new(rest.get(..MAX_RETURNED_SUBJECT_BYTES).unwrap_or(rest)).next();
+        let value = field.and_then(|field| field.value_if_resembles("Subject")).unwrap_or_default();
+        message.add_returned_subject(value);
+        total += value.len();
+    }
+    total
 }

@@ -1,8 +1,9 @@
 //! The steps of an answer that concern the link and its pages. The transport reads the form, and submits the mail.
-use super::{AFTER_ANSWER, Site, failure, headers, readable_size, screens::Screens};
+use super::{AFTER_ANSWER, Site, headers, page::AnswerFields, readable_size, screens::Screens};
 use crate::letters::pickup::{Action, Link, Visit};
 use axum::{http::HeaderMap, response::Response};
 use bytes::Bytes;
+use sealane_client::PickupError;
 use sealane_evidence::{certified::tx, hex, sha256};
 use sealane_pickup_view::{AnswerForm, Conversation};
 use sealane_policy::ReplyAddress;
@@ -20,11 +21,16 @@ const MAX_ANSWER_BYTES: u64 = 20_000_000;
 pub(crate) enum AnswerProblem {
     /// The request has no session, or does not come from our form.
     NoSession,
+    /// The link has ended, or its message is withdrawn or held.
+    Gone,
     /// The author cannot get answers.
     NotOffered,
+    /// The address for the answer does not exist.
+    NoMailbox,
     /// The link takes no more answers.
     TooMany,
     TooLarge,
+    TooManyFiles,
     Empty,
     Incomplete,
     /// A rule or a hook has refused the mail.
@@ -39,6 +45,27 @@ pub(super) fn token(session: &[u8]) -> String {
     hex(&sha256(&[b"answer ", session].concat()))
 }
 
+/// An answer that fails before its form is read.
+#[derive(Debug)]
+pub(crate) struct NotBegun {
+    problem: AnswerProblem,
+    screens: Screens,
+    form: AnswerFields,
+    /// Whether the request has the secret of a link.
+    pub(crate) has_link: bool,
+    /// Whether it comes from our page. Another site must not get its text shown in our name.
+    is_from_page: bool,
+}
+
+impl NotBegun {
+    /// Returns the page that names the problem, and gives the visitor's `text` back.
+    pub(crate) fn response(self, text: String) -> Response {
+        self.screens
+            .answer_failed(self.problem, if self.is_from_page { text } else { String::new() }, self.form)
+            .response()
+    }
+}
+
 /// An answer whose writer has shown a session.
 #[derive(Debug)]
 pub(crate) struct Answering {
@@ -49,7 +76,8 @@ pub(crate) struct Answering {
     conversation: Conversation,
     recipient: String,
     style: Style,
-    pub(crate) author: Mailbox,
+    /// The mailbox that gets the answer.
+    pub(crate) addressee: Mailbox,
     pub(crate) address: ReplyAddress,
 }
 
@@ -60,34 +88,48 @@ impl Site {
         usize::try_from(bytes).unwrap_or(usize::MAX)
     }
 
-    /// Returns the author of a message, and the addresses that stand for the visitor, if the author takes answers.
+    /// Returns the mailbox that gets an answer, and the addresses that stand for the visitor towards it. That is the
+    /// first of the Reply-To and From fields that takes answers.
     pub(super) fn addresses(&self, conversation: &Conversation, visit: &Visit) -> Option<(Mailbox, ReplyAddress)> {
-        let author = Mailbox::parse(conversation.author.as_ref()?).ok()?;
         let link = visit.reply.registration.as_ref().filter(|link| !link.is_forwarded)?;
         let recipient = Mailbox::parse(&link.mailbox).ok()?;
-        let address = self.policy.borrow().as_ref()?.reply_address(&author, &recipient)?;
-        Some((author, address))
+        let policy = self.policy.borrow().clone()?;
+        let mut candidates =
+            conversation.reply_to.iter().chain(&conversation.author).flat_map(|text| Mailbox::parse(text));
+        candidates
+            .find_map(|addressee| policy.reply_address(&addressee, &recipient).map(|address| (addressee, address)))
     }
 
-    /// Checks a request before its body is read. The error is the response.
+    /// Checks a request before its body is read.
     pub(crate) async fn begin_answer(
         &self,
         link: &str,
         given_token: &str,
         fields: &HeaderMap,
-    ) -> Result<Answering, Box<Response>> {
+    ) -> Result<Answering, Box<NotBegun>> {
         let session = headers::session(fields);
-        let (link, visit, screens) = self.visit(link, Action::Look(session.clone()), fields).await?;
-        let refuse = |problem| Box::new(screens.answer_failed(problem, String::new(), None).response());
-        let is_ours =
-            given_token == token(&session) && fields.get("sec-fetch-site").is_none_or(|site| site == "same-origin");
+        let is_from_page = fields.get("sec-fetch-site").is_none_or(|site| site == "same-origin");
+        let not_begun = |problem, screens: &Screens, has_link| {
+            let form = screens.answer_form(None, &token(&session), self.max_answer_bytes());
+            Box::new(NotBegun { problem, screens: screens.clone(), form, has_link, is_from_page })
+        };
+        let problem_of = |error: Option<&PickupError>| match error {
+            None | Some(PickupError::Gone) => AnswerProblem::Gone,
+            Some(PickupError::Unsupported | PickupError::Unavailable(_)) => AnswerProblem::Deferred,
+        };
+        let visited = self.visit(link, Action::Look(session.clone()), fields).await;
+        let (link, visit, screens) =
+            visited.map_err(|miss| not_begun(problem_of(miss.error.as_ref()), &miss.screens, false))?;
+        let refuse = |problem| not_begun(problem, &screens, true);
+        visit.size.ok_or_else(|| refuse(AnswerProblem::Gone))?;
+        let is_ours = is_from_page && given_token == token(&session);
         let size = readable_size(&visit).filter(|_| is_ours).ok_or_else(|| refuse(AnswerProblem::NoSession))?;
         let read = self.pickups.contents.read(link.subject, size, |message| (Conversation::of(&message), Vec::new()));
-        let (conversation, _) = read.await.map_err(|e| Box::new(failure(&screens, &e)))?;
-        let (author, address) =
+        let (conversation, _) = read.await.map_err(|e| refuse(problem_of(Some(&e))))?;
+        let (addressee, address) =
             self.addresses(&conversation, &visit).ok_or_else(|| refuse(AnswerProblem::NotOffered))?;
         let style =
-            self.policy.borrow().as_ref().map(|policy| policy.domains().wording_style(author.as_given()).clone());
+            self.policy.borrow().as_ref().map(|policy| policy.domains().wording_style(addressee.as_given()).clone());
         Ok(Answering {
             site: self.clone(),
             recipient: visit.reply.registration.unwrap_or_default().mailbox,
@@ -96,7 +138,7 @@ impl Site {
             screens,
             session,
             conversation,
-            author,
+            addressee,
             address,
         })
     }
@@ -138,7 +180,7 @@ impl Answering {
             recipient: &self.recipient,
             from: self.address.from.as_given(),
             reply_to: self.address.reply_to.as_given(),
-            author: self.author.as_given(),
+            author: self.addressee.as_given(),
             subject: &self.conversation.subject,
             references: &self.conversation.references,
             in_reply_to: &self.conversation.message_id,
@@ -157,8 +199,8 @@ impl Answering {
 
     /// Returns the page that names a problem, and gives the visitor's `text` back.
     pub(crate) fn failed(&self, problem: AnswerProblem, text: String) -> Response {
-        let form =
-            self.screens.answer_form(self.author.as_given(), &token(&self.session), self.site.max_answer_bytes());
-        self.screens.answer_failed(problem, text, Some(form)).response()
+        let addressee = Some(self.addressee.as_given());
+        let form = self.screens.answer_form(addressee, &token(&self.session), self.site.max_answer_bytes());
+        self.screens.answer_failed(problem, text, form).response()
     }
 }

@@ -13,14 +13,19 @@ pub(super) struct Page {
     pub(super) organisation: String,
     pub(super) title: String,
     pub(super) alert: String,
-    /// What the page leaves out of a message, as a part of the alert.
-    pub(super) omissions: Vec<&'static str>,
     pub(super) facts: Vec<Fact>,
     /// The body of a message, if it is plain text.
     pub(super) text: String,
+    pub(super) frame: Option<Frame>,
     pub(super) files_heading: &'static str,
     pub(super) files: Vec<Anchor>,
-    pub(super) frame: Option<Frame>,
+    /// A remark on a message that is no cause for concern.
+    pub(super) note: &'static str,
+    /// What else the page leaves out of a message, and what the reader can do about that.
+    pub(super) omissions: Vec<&'static str>,
+    pub(super) omissions_advice: &'static str,
+    /// The facts that follow a message, so that its text is on the first screen.
+    pub(super) details: Vec<Fact>,
     pub(super) paragraphs: Vec<String>,
     /// The path to which the forms are sent.
     pub(super) path: String,
@@ -30,6 +35,9 @@ pub(super) struct Page {
     /// The button that asks for a code.
     pub(super) send_button: Option<Button>,
     pub(super) further: Option<Anchor>,
+    /// An answer that cannot be sent from this page, for the visitor to copy.
+    pub(super) unsent_label: &'static str,
+    pub(super) unsent_text: String,
     pub(super) answer: Option<AnswerFields>,
     pub(super) footer: &'static str,
 }

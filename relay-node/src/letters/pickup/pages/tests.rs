@@ -2,7 +2,7 @@
 use super::*;
 use axum::http::{HeaderValue, header};
 use sealane_wire::v1::{self, PickupState};
-use sealane_wording::Language;
+use sealane_wording::{Language, Style};
 
 /// Links to an offer and to a message.
 const OFFER: &str = "aeaqcaibaeaqcaibaeaqcaibaeaaaaiha4dqobyha4dqobyha4dqobyh";

@@ -129,7 +129,7 @@ impl Generator<'_> {
         });
         let optional = json!({
             "except": self.recipients(0.3), "separately": true, "hideSubject": self.recipients(0.3), "lookUp": false,
-            "revocationsPem": keys.revocations, "otherwise": "pickup", "learn": learn,
+            "revocationsPem": keys.revocations, "otherwise": "pickup", "learn": learn, "neverDowngrade": true,
         });
         let always = json!({
             "require": self.recipients(0.15), "prefer": self.one(&prefer), "certificates": certificates, "openpgpKeys": openpgp,
@@ -153,8 +153,8 @@ impl Generator<'_> {
         }
         if encrypt.get("otherwise").is_some() {
             optional.push(self.one(&[
-                json!({ "pickup": { "lifetime": "2d", "answers": true } }),
-                json!({ "pickup": { "answers": true, "replyDomain": "secure.law.example" } }),
+                json!({ "pickup": { "lifetime": "2d", "answers": true, "readReceipts": true } }),
+                json!({ "pickup": { "answers": true, "replyDomain": "secure.law.example", "above": "1MB" } }),
             ]));
         }
         merged(always.into_iter().chain([json!({ "encrypt": encrypt }), self.some(0.6, merged(optional))]))

@@ -23,6 +23,7 @@ pub(super) struct History {
     pub(super) gaps: Gaps,
     /// The CSRF token.
     pub(super) token: String,
+    pub(super) may_change_links: bool,
     id: String,
     url: String,
     /// The state that most needs attention, and what it means.
@@ -57,6 +58,8 @@ struct Recipient {
     badge: Badge,
     /// The proof that names no other recipient.
     proof_url: Option<String>,
+    /// The mailbox as it is stored, if it has a pick-up link that can be withdrawn.
+    link_holder: Option<String>,
 }
 
 impl History {
@@ -84,6 +87,7 @@ impl History {
                 mailbox: with_unicode(r.mailbox),
                 badge: Badge::of_recipient(state(r), r.letter),
                 proof_url: has_own_proofs.then(|| ui::url(&proof_path, &[("recipient", r.mailbox)])),
+                link_holder: r.letter.filter(|l| l.is_open() && !l.is_certified).map(|_| r.mailbox.to_owned()),
             })
             .collect();
         let waits = timeline.waiting.into_iter().map(|waiting| Wait {
@@ -142,6 +146,7 @@ impl History {
             mailbox: with_unicode(&r.mailbox),
             badge: Badge::of_state(MailState::Refused),
             proof_url: None,
+            link_holder: None,
         });
         let from = &envelope.reverse_path;
         let states = [MailState::Refused];
@@ -176,6 +181,7 @@ impl History {
             is_queued: false,
             gaps: Gaps::new(None),
             token: String::new(),
+            may_change_links: false,
             url: message_url(&id_text),
             badge: Badge::of_state(first),
             verdict: verdict(first, states),

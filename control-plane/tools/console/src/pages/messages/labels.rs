@@ -135,3 +135,13 @@ pub(crate) fn abridged(names: &[String]) -> String {
         _ => names.join(", "),
     }
 }
+
+/// Names the form in which mail has left. In a search, no form stands for any.
+pub(super) fn encryption_label(encryption: v1::MailEncryption) -> &'static str {
+    match encryption {
+        v1::MailEncryption::Unspecified => "Any",
+        v1::MailEncryption::None => "Not encrypted",
+        v1::MailEncryption::Encrypted => "Encrypted",
+        v1::MailEncryption::Pickup => "Pick-up",
+    }
+}

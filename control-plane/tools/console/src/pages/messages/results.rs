@@ -1,7 +1,7 @@
 //! One page of search results.
 use super::{
     PATH,
-    labels::{Badge, counted, letter_mail_title, message_url, others, sender, with_unicode},
+    labels::{Badge, counted, encryption_label, letter_mail_title, message_url, others, sender, with_unicode},
     search::Search,
 };
 use crate::ui::{Count, Gaps, Time};
@@ -15,6 +15,7 @@ pub(super) struct Results {
     gaps: Gaps,
     rows: Vec<Row>,
     has_subjects: bool,
+    has_encryptions: bool,
     has_conditions: bool,
     /// Whether the search has words that could be meant for a subject.
     may_mean_subject: bool,
@@ -40,6 +41,7 @@ struct Row {
     subject: String,
     /// Why the message has its state.
     detail: String,
+    encryption: String,
 }
 
 impl Results {
@@ -54,6 +56,7 @@ impl Results {
             gaps: Gaps::new(page.gaps.as_ref()),
             rows: page.messages.iter().map(row).collect(),
             has_subjects: page.messages.iter().any(|m| !m.subject.is_empty()),
+            has_encryptions: page.messages.iter().any(|m| !m.encryptions.is_empty()),
             has_conditions: search.has_conditions(),
             may_mean_subject: !search.q.is_empty() || !search.subject.is_empty(),
             summary: format!("{}{place}", counted(page.messages.len(), "message")),
@@ -93,5 +96,6 @@ fn row(m: &v1::MessageSummary) -> Row {
         kind,
         subject: m.subject.clone(),
         detail: detail(m),
+        encryption: m.encryptions().map(encryption_label).collect::<Vec<_>>().join(", "),
     }
 }

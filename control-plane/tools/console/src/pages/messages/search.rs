@@ -1,9 +1,9 @@
 //! The conditions of a search, as they are in the URL and in the form.
-use super::labels::Badge;
+use super::labels::{Badge, encryption_label};
 use crate::ui::{self, Choice};
 use jiff::Timestamp;
 use sealane_admin_client::message::period;
-use sealane_wire::v1::{self, MailState};
+use sealane_wire::v1::{self, MailEncryption, MailState};
 use serde::Deserialize;
 use tonic::Status;
 
@@ -18,6 +18,7 @@ pub(super) struct Search {
     pub(super) submitter: String,
     pub(super) client: String,
     pub(super) state: String,
+    pub(super) encryption: String,
     /// A time with an offset, which the script sends, or anything else that `--since` takes.
     pub(super) since: String,
     /// Like `since`. A day is included, and a time is not.
@@ -31,7 +32,7 @@ pub(super) struct Search {
 impl Search {
     /// Returns `path` with these conditions, and the page token `page`.
     pub(super) fn url(&self, path: &str, page: &str) -> String {
-        let parameters: [(&str, &str); 11] = [
+        let parameters: [(&str, &str); 12] = [
             ("q", &self.q),
             ("from", &self.from),
             ("to", &self.to),
@@ -39,6 +40,7 @@ impl Search {
             ("submitter", &self.submitter),
             ("client", &self.client),
             ("state", &self.state),
+            ("encryption", &self.encryption),
             ("since", &self.since),
             ("until", &self.until),
             ("today", &self.today),
@@ -58,6 +60,10 @@ impl Search {
             let mistake = "state: choose one from the list";
             return Err(Status::invalid_argument(mistake));
         }
+        let encryption = MailEncryption::named(&self.encryption);
+        if encryption.is_none() && !self.encryption.is_empty() {
+            return Err(Status::invalid_argument("encryption: choose one from the list"));
+        }
         let (Some(since_ms), Some(until_ms)) = (self.since_ms(), self.until_ms()) else {
             let mistake = "since, until: write 2h, yesterday, 2026-03-01 or 2026-03-01T14:30Z";
             return Err(Status::invalid_argument(mistake));
@@ -74,6 +80,7 @@ impl Search {
             submitter: self.submitter.clone(),
             client: self.client.clone(),
             states,
+            encryption: encryption.unwrap_or_default().into(),
             since_ms,
             until_ms,
             text: self.q.clone(),
@@ -102,6 +109,7 @@ fn parse_time(text: &str, parse: fn(&str) -> Result<u64, String>) -> Option<u64>
 pub(super) struct SearchForm {
     pub(super) search: Search,
     pub(super) states: Vec<Choice>,
+    pub(super) encryptions: Vec<Choice>,
     pub(super) since: DayField,
     pub(super) until: DayField,
     /// Whether one of the filters that are folded away is in use.
@@ -122,10 +130,13 @@ impl SearchForm {
         let choice = |value: &str, label: &'static str| Choice::new(value, label, &search.state);
         let mut states = vec![choice("", "Any"), choice("waiting", "Still in the queue")];
         states.extend(MailState::ALL.map(|s| choice(s.name(), Badge::of_state(s).label)));
-        let folded = [&search.subject, &search.submitter, &search.client];
+        let encryptions = [MailEncryption::Unspecified].into_iter().chain(MailEncryption::ALL);
+        let encryptions = encryptions.map(|one| Choice::new(one.name(), encryption_label(one), &search.encryption));
+        let folded = [&search.subject, &search.submitter, &search.client, &search.encryption];
         let is_unfolded = folded.iter().any(|value| !value.is_empty());
         Self {
             states,
+            encryptions: encryptions.collect(),
             since: DayField::new(search.since_ms(), 0).unwrap_or_default(),
             until: DayField::new(search.until_ms(), 1).unwrap_or_default(),
             is_unfolded,

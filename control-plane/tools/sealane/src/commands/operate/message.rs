@@ -2,6 +2,7 @@
 mod forget;
 mod handling;
 pub(crate) mod letter;
+mod link;
 pub(crate) mod list;
 mod refusal;
 
@@ -22,7 +23,7 @@ use sealane_admin_client::{
     text::{content_check_text, mail_check_text},
 };
 use sealane_cluster_admin::received_ms;
-use sealane_wire::v1;
+use sealane_wire::v1::{self, change_link_request::Action};
 use serde_json::{Value, json};
 
 #[derive(Subcommand, Debug)]
@@ -58,6 +59,14 @@ pub(crate) enum MessageCommand {
     /// It states the sender, the recipients, the times, the receiving server, the TLS parameters
     /// and the server's reply. Anyone can verify it with `sealane proof verify` or with openssl.
     Proof(crate::commands::protect_and_prove::proof::ProofArgs),
+    /// End the pick-up link of one recipient, and say whether the message had been opened there.
+    ///
+    /// The other recipients keep their links. The sender gets a bounce. This is audited, and cannot be undone.
+    ///
+    /// Example: sealane message withdraw 01M9ZK3V7Q0000000000000000 --recipient lea@home.example
+    Withdraw(link::LinkArgs),
+    /// Mail the notice with a pick-up link again, to the same address. This is audited.
+    Resend(link::LinkArgs),
 }
 
 pub(crate) async fn run(command: MessageCommand, connection: &Connection, output: Output) -> anyhow::Result<()> {
@@ -66,6 +75,8 @@ pub(crate) async fn run(command: MessageCommand, connection: &Connection, output
         MessageCommand::Forget(args) => {
             return Box::pin(forget::run(args, connection, output)).await;
         }
+        MessageCommand::Withdraw(args) => return link::run(Action::Withdraw, args, connection, output).await,
+        MessageCommand::Resend(args) => return link::run(Action::Resend, args, connection, output).await,
         MessageCommand::Show { id } => id,
         MessageCommand::Proof(args) => {
             let page = crate::commands::protect_and_prove::proof::run(args, connection, output);

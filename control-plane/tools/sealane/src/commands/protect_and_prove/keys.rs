@@ -30,7 +30,8 @@ pub(crate) enum KeysCommand {
     /// Remove a user's S/MIME keys, or block the certificate that was learnt for a partner.
     ///
     /// On a terminal, the command asks before it removes a private key. A blocked certificate is
-    /// not learnt again, and neither is an older one.
+    /// not learnt again, and neither is an older one. The partner then no longer counts as one who has
+    /// had a key. For that, its keys also leave the Protection documents, if none of them is valid.
     Remove {
         /// The address of the user or partner.
         address: String,

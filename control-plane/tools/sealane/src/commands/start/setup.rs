@@ -10,8 +10,10 @@ pub(crate) mod join;
 pub(crate) mod machine;
 mod msmtp;
 pub(crate) mod notices;
+mod organisation;
 mod own_cluster;
 mod plan;
+mod prompt;
 mod providers;
 mod restore;
 mod sendmail;
@@ -103,6 +105,8 @@ pub(crate) struct SetupArgs {
     #[command(flatten)]
     tenant: tenant::TenantArgs,
     #[command(flatten)]
+    organisation: organisation::Organisation,
+    #[command(flatten)]
     backup: backups::BackupArgs,
     #[command(flatten)]
     restore: restore::RestoreArgs,
@@ -129,6 +133,9 @@ pub(crate) struct SetupArgs {
     /// account on this machine can then send from your domains.
     #[arg(long)]
     msmtp: bool,
+    /// Ask nothing, also on a terminal.
+    #[arg(long)]
+    yes: bool,
     /// List the files that would be written, without changing anything.
     #[arg(long)]
     dry_run: bool,
@@ -265,6 +272,7 @@ fn first_policy(args: &SetupArgs, machine: &Machine, domains: Vec<String>, tenan
         domains,
         route: args.route.clone(),
         tenant,
+        letters: args.organisation.field(),
         submitter: args.submitter.clone(),
         mta_sts_mx: machine.acme.as_ref().map(|_| machine.hostname.clone()),
         certified_name: Some(machine.hostname.clone())
@@ -359,7 +367,7 @@ enum Stage {
     Running,
 }
 
-pub(crate) async fn run(args: SetupArgs, connection: &Connection, output: Output) -> anyhow::Result<()> {
+pub(crate) async fn run(mut args: SetupArgs, connection: &Connection, output: Output) -> anyhow::Result<()> {
     let site = InstallTarget::new(args.root.as_deref(), args.dry_run)?;
     let backup = args.restore.header()?;
     let saved = backup.as_ref().and_then(|header| header.machine.as_ref()).map(SavedMachine::new).transpose()?;
@@ -373,6 +381,10 @@ pub(crate) async fn run(args: SetupArgs, connection: &Connection, output: Output
     let own_policy = args.policy.as_deref().map(PolicyFile::read).transpose()?;
     let addresses = machine::addresses();
     let mut files = Files::below(&site.root)?;
+    args.organisation.check()?;
+    if tenant.is_some() && site.acts() && !files.exists(POLICY) && !args.yes && prompt::has_terminal() {
+        args.organisation.complete()?;
+    }
     let mut machine = Machine {
         name: "1".to_owned(),
         pickup_url: tenant.is_some().then(|| format!("https://{hostname}")),

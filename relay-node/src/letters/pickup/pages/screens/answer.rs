@@ -2,16 +2,16 @@
 use super::Screens;
 use crate::letters::pickup::pages::{
     AnswerProblem,
-    page::{Anchor, AnswerFields, Page},
+    page::{Anchor, AnswerFields, Fact, Page},
 };
 use axum::http::StatusCode;
 use sealane_pickup_view::MAX_ANSWER_FILES;
 
 impl Screens {
-    /// Returns an empty form for an answer to `author` of up to `max_bytes`.
+    /// Returns an empty form for an answer of up to `max_bytes`. It goes to `addressee`, if that is known.
     pub(in crate::letters::pickup::pages) fn answer_form(
         &self,
-        author: &str,
+        addressee: Option<&str>,
         token: &str,
         max_bytes: usize,
     ) -> AnswerFields {
@@ -22,7 +22,10 @@ impl Screens {
         AnswerFields {
             path: format!("{}/answer/{token}", self.path),
             heading: self.pick("Answer in confidence", "Vertraulich antworten"),
-            text_label: self.pick(format!("Your answer to {author}"), format!("Ihre Antwort an {author}")),
+            text_label: match addressee {
+                Some(to) => self.pick(format!("Your answer to {to}"), format!("Ihre Antwort an {to}")),
+                None => self.pick("Your answer", "Ihre Antwort").to_owned(),
+            },
             text: String::new(),
             files_label: self.pick(
                 format!("Attachments (up to {MAX_ANSWER_FILES} files, {size} in all)"),
@@ -51,6 +54,8 @@ impl Screens {
             ),
         };
         page.paragraphs.push(warning.to_owned());
+        // The form names the address that gets the answer, which may be another one.
+        page.details.retain(|fact| form.is_none() || fact.label != self.reply_label());
         page.answer = form;
     }
 
@@ -59,30 +64,41 @@ impl Screens {
         Page { further: Some(Anchor { path: self.path.clone(), label, size: String::new() }), ..page }
     }
 
-    pub(in crate::letters::pickup::pages) fn answer_sent(&self) -> Page {
+    pub(in crate::letters::pickup::pages) fn answer_sent(&self, addressee: Option<&str>) -> Page {
         let title = self.pick("Your answer has been sent", "Ihre Antwort wurde gesendet");
+        let to = addressee.map(|address| Fact { label: self.pick("To", "An"), value: address.to_owned() });
         let text = self.pick(
             "If the sender replies, you get a new protected message.",
             "Wenn der Absender antwortet, erhalten Sie eine neue geschützte Nachricht.",
         );
-        self.with_way_back(self.page(StatusCode::OK, title, text))
+        self.with_way_back(Page { facts: Vec::from_iter(to), ..self.page(StatusCode::OK, title, text) })
     }
 
-    /// Returns the page for an answer that was not sent. It has the visitor's `text` in the `form`, if another
-    /// attempt can succeed.
+    /// Returns the page for an answer that was not sent. It has the visitor's `text` in the `form` if another
+    /// attempt can succeed, and otherwise for copying.
     pub(in crate::letters::pickup::pages) fn answer_failed(
         &self,
         problem: AnswerProblem,
         text: String,
-        form: Option<AnswerFields>,
+        form: AnswerFields,
     ) -> Page {
         let (status, english, german) = match problem {
             AnswerProblem::NoSession => (
                 StatusCode::FORBIDDEN,
-                "Your session has ended. Go back in your browser and copy your text. \
-                 Then open the message with a new code.",
-                "Ihre Sitzung ist abgelaufen. Gehen Sie im Browser zurück und kopieren Sie Ihren Text. \
-                 Öffnen Sie die Nachricht dann mit einem neuen Code.",
+                "Your session has ended. Copy your text, and open the message again with a new code.",
+                "Ihre Sitzung ist abgelaufen. Kopieren Sie Ihren Text, und öffnen Sie die Nachricht mit einem \
+                 neuen Code erneut.",
+            ),
+            AnswerProblem::Gone => (
+                StatusCode::GONE,
+                "The message is no longer available, so it cannot be answered here. Please contact the sender.",
+                "Die Nachricht liegt nicht mehr bereit und lässt sich deshalb hier nicht beantworten. \
+                 Bitte wenden Sie sich an den Absender.",
+            ),
+            AnswerProblem::NoMailbox => (
+                StatusCode::UNPROCESSABLE_ENTITY,
+                "The sender's address does not take mail. Please contact the sender in another way.",
+                "Die Adresse des Absenders nimmt keine E-Mails an. Bitte wenden Sie sich auf anderem Weg an ihn.",
             ),
             AnswerProblem::NotOffered => (
                 StatusCode::FORBIDDEN,
@@ -97,8 +113,13 @@ impl Screens {
             ),
             AnswerProblem::TooLarge => (
                 StatusCode::PAYLOAD_TOO_LARGE,
-                "The answer is too large, or has too many files. Please send it in several parts.",
-                "Die Antwort ist zu groß oder hat zu viele Dateien. Bitte senden Sie sie in mehreren Teilen.",
+                "The answer is too large. Please choose smaller files, or send it in several parts.",
+                "Die Antwort ist zu groß. Bitte wählen Sie kleinere Dateien, oder senden Sie sie in mehreren Teilen.",
+            ),
+            AnswerProblem::TooManyFiles => (
+                StatusCode::PAYLOAD_TOO_LARGE,
+                "The answer has too many files. Please send it in several parts.",
+                "Die Antwort hat zu viele Dateien. Bitte senden Sie sie in mehreren Teilen.",
             ),
             AnswerProblem::Empty => (
                 StatusCode::BAD_REQUEST,
@@ -107,15 +128,15 @@ impl Screens {
             ),
             AnswerProblem::Incomplete => (
                 StatusCode::BAD_REQUEST,
-                "The answer did not arrive whole. Please send it again.",
-                "Die Antwort kam nicht vollständig an. Bitte senden Sie sie noch einmal.",
+                "The answer did not arrive whole. Choose your files again, and send it once more.",
+                "Die Antwort kam nicht vollständig an. Wählen Sie Ihre Dateien erneut, und senden Sie sie noch einmal.",
             ),
             AnswerProblem::Refused => (
                 StatusCode::UNPROCESSABLE_ENTITY,
-                "The sender's mail system has refused the answer, perhaps because of an attachment. \
-                 Try it without, or contact the sender.",
-                "Das Mailsystem des Absenders hat die Antwort abgewiesen, vielleicht wegen eines Anhangs. \
-                 Versuchen Sie es ohne, oder wenden Sie sich an den Absender.",
+                "The sender's mail system has refused the answer. If it had attachments, \
+                 try it without them. Otherwise contact the sender.",
+                "Das Mailsystem des Absenders hat die Antwort abgewiesen. Falls sie Anhänge hatte, \
+                 versuchen Sie es ohne. Andernfalls wenden Sie sich an den Absender.",
             ),
             AnswerProblem::Deferred => (
                 StatusCode::SERVICE_UNAVAILABLE,
@@ -126,10 +147,20 @@ impl Screens {
             ),
         };
         let title = self.pick("Your answer has not been sent", "Ihre Antwort wurde nicht gesendet");
+        let (answer, unsent_text) = match problem {
+            AnswerProblem::NoSession
+            | AnswerProblem::Gone
+            | AnswerProblem::NoMailbox
+            | AnswerProblem::NotOffered
+            | AnswerProblem::TooMany => (None, text),
+            _ => (Some(AnswerFields { text, ..form }), String::new()),
+        };
         self.with_way_back(Page {
             alert: self.pick(english, german).to_owned(),
             paragraphs: Vec::new(),
-            answer: form.filter(|_| problem != AnswerProblem::TooMany).map(|form| AnswerFields { text, ..form }),
+            unsent_label: self.pick("Your text", "Ihr Text"),
+            unsent_text,
+            answer,
             ..self.page(status, title, "")
         })
     }

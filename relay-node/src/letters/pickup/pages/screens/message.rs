@@ -2,11 +2,12 @@
 use super::{Screens, Visit, WHOLE_MESSAGE};
 use crate::letters::pickup::pages::page::{Anchor, Fact, Frame, Page};
 use axum::http::StatusCode;
+use jiff::fmt::rfc2822::DateTimeParser;
 use sealane_pickup_view::{MessageView, Omission};
 
 impl Screens {
     /// Returns the page that shows a message of `size` bytes.
-    pub(in crate::letters::pickup::pages) fn message(&self, view: MessageView, size: usize, until_ms: u64) -> Page {
+    pub(in crate::letters::pickup::pages) fn message(&self, mut view: MessageView, size: usize, until_ms: u64) -> Page {
         let title = match view.subject.trim() {
             "" => self.pick("(no subject)", "(kein Betreff)"),
             subject => subject,
@@ -17,29 +18,35 @@ impl Screens {
              nicht per E-Mail zugestellt.",
         );
         let mut page = self.page(StatusCode::OK, title, advice);
+        // Most signatures have a remote logo.
+        if view.omissions.remove(&Omission::Image) {
+            page.note = self.omission(Omission::Image);
+        }
         if !view.omissions.is_empty() {
             let warning = self.pick(
-                "This page cannot show all of the message. To see the rest, download the whole message \
-                 and open it in a mail program.",
-                "Diese Seite kann nicht die ganze Nachricht zeigen. Um den Rest zu sehen, laden Sie die \
-                 ganze Nachricht herunter und öffnen Sie sie in einem E-Mail-Programm.",
+                "This page cannot show all of the message. The details are below.",
+                "Diese Seite kann nicht die ganze Nachricht zeigen. Näheres steht unten.",
             );
             warning.clone_into(&mut page.alert);
             page.omissions = view.omissions.iter().map(|o| self.omission(*o)).collect();
+            page.omissions_advice = self.pick(
+                "To see the rest, download the whole message and open it in a mail program.",
+                "Um den Rest zu sehen, laden Sie die ganze Nachricht herunter und öffnen Sie sie in einem \
+                 E-Mail-Programm.",
+            );
         } else if view.text.is_empty() && view.document.is_none() {
             let note = self.pick("The message has no text.", "Die Nachricht enthält keinen Text.");
             page.paragraphs.insert(0, note.to_owned());
         }
-        let fields = [
-            (self.pick("From", "Von"), view.from),
+        let fact = |(label, value): (_, String)| (!value.is_empty()).then_some(Fact { label, value });
+        page.facts.extend(fact((self.pick("From", "Von"), view.from)));
+        let details = [
             (self.pick("To", "An"), view.to),
             (self.pick("Cc", "Kopie"), view.cc),
-            (self.pick("Reply to", "Antwort an"), view.reply_to),
-            (self.pick("Date", "Datum"), view.date),
+            (self.reply_label(), view.reply_to),
+            (self.pick("Date", "Datum"), self.local_date(&view.date).unwrap_or(view.date)),
         ];
-        let fields = fields.into_iter().filter(|(_, value)| !value.is_empty());
-        page.facts = fields.map(|(label, value)| Fact { label, value }).collect();
-        page.facts.push(self.deadline(until_ms));
+        page.details = details.into_iter().filter_map(fact).chain([self.deadline(until_ms)]).collect();
         page.text = view.text;
         page.frame = view.document.map(|document| Frame {
             document,
@@ -62,6 +69,16 @@ impl Screens {
         let whole = self.pick("Download the whole message", "Ganze Nachricht herunterladen");
         page.further = Some(self.file(WHOLE_MESSAGE, whole.to_owned(), size));
         page
+    }
+
+    pub(super) fn reply_label(&self) -> &'static str {
+        self.pick("Reply to", "Antwort an")
+    }
+
+    /// Returns the value of a Date field in the sender's time zone. Exchange writes that field in UTC.
+    fn local_date(&self, field: &str) -> Option<String> {
+        let seconds = DateTimeParser::new().relaxed_weekday(true).parse_timestamp(field).ok()?.as_second();
+        Some(self.style.date(seconds.try_into().ok()?))
     }
 
     /// Says in the page of a forwarded message that its From field proves nothing.
@@ -109,10 +126,7 @@ impl Screens {
                 "Some characters may be wrong, such as accents, symbols or units.",
                 "Einzelne Zeichen können falsch sein, etwa Umlaute, Symbole oder Einheiten.",
             ),
-            Omission::Image => self.pick(
-                "Some images are not shown. Images on other servers are never loaded.",
-                "Einige Bilder fehlen. Bilder von anderen Servern werden nie geladen.",
-            ),
+            Omission::Image => self.pick("Some images are not shown.", "Einige Bilder fehlen."),
             Omission::Object => self.pick(
                 "Form fields, drawings, formulas, scripts or other embedded content were removed.",
                 "Formularfelder, Zeichnungen, Formeln, Skripte oder andere Objekte wurden entfernt.",

@@ -9,7 +9,7 @@ use crate::{
 use clap::Args;
 use sealane_admin_client::message::{detail, distinct_author, letter::mail_noun, period};
 use sealane_cluster_admin::messages_csv;
-use sealane_wire::v1::{self, LetterState, MailState};
+use sealane_wire::v1::{self, LetterState, MailEncryption, MailState};
 use serde_json::{Value, json};
 
 /// The keywords that `--state` takes.
@@ -45,6 +45,9 @@ pub(crate) struct ListArgs {
     /// held, deferred and queued.
     #[arg(long, value_delimiter = ',', ignore_case = true, value_parser = STATES)]
     state: Vec<String>,
+    /// Only mail that has left in this form for a recipient outside your domains. With "none", it had only TLS.
+    #[arg(long, ignore_case = true, value_parser = MailEncryption::ALL.map(MailEncryption::name))]
+    encryption: Option<String>,
     /// Only mail that arrived since then: 2h, yesterday, 2026-03-01 or "2026-03-01 14:30" in UTC, or
     /// 2026-03-01T14:30+01:00.
     #[arg(long, value_name = "TIME", value_parser = period::since)]
@@ -71,6 +74,7 @@ impl ListArgs {
             submitter: self.submitter.clone(),
             client: self.client.clone(),
             states: states.map(i32::from).collect(),
+            encryption: self.encryption.as_deref().and_then(MailEncryption::named).unwrap_or_default().into(),
             since_ms: self.since.unwrap_or(0),
             until_ms: self.until.unwrap_or(0),
             text: self.words.join(" "),
@@ -153,7 +157,10 @@ pub(super) async fn run(args: &ListArgs, connection: &Connection, output: Output
 fn to_json(m: &v1::MessageSummary) -> Value {
     let recipients = m.recipients.iter().map(|r| {
         let letter = (r.letter() != LetterState::Unspecified).then(|| r.letter().name());
-        json!({ "mailbox": r.mailbox, "state": r.state().name(), "original": r.original, "letterState": letter })
+        json!({
+            "mailbox": r.mailbox, "state": r.state().name(), "original": r.original, "letterState": letter,
+            "encryption": Some(r.encryption().name()).filter(|name| !name.is_empty()),
+        })
     });
     json!({
         "id": m.id, "time": date(m.at_ms), "state": m.state().name(), "reversePath": m.reverse_path,
@@ -166,7 +173,7 @@ fn to_json(m: &v1::MessageSummary) -> Value {
     })
 }
 
-/// Formats the table. It has the columns AUTHOR and SUBJECT only if a message needs them.
+/// Formats the table. It has the columns AUTHOR, SUBJECT and ENCRYPTION only if a message needs them.
 fn format_table(messages: &[v1::MessageSummary]) -> String {
     let has_subjects = messages.iter().any(|m| !m.subject.is_empty());
     let mut header = vec!["ID", "TIME", "STATE", "FROM", "TO"];
@@ -174,6 +181,8 @@ fn format_table(messages: &[v1::MessageSummary]) -> String {
     header.extend(has_authors.then_some("AUTHOR"));
     header.extend(has_subjects.then_some("SUBJECT"));
     header.push("DETAIL");
+    let has_left = messages.iter().any(|m| !m.encryptions.is_empty());
+    header.extend(has_left.then_some("ENCRYPTION"));
     let mut t = table(&header);
     for m in messages {
         let first = m.recipients.first().map_or("", |r| r.mailbox.as_str());
@@ -192,6 +201,7 @@ fn format_table(messages: &[v1::MessageSummary]) -> String {
         let purpose = m.letter_mail.as_ref().map(|mail| format!("({}) ", mail_noun(mail.kind())));
         let text = purpose.unwrap_or_default() + &detail(m);
         row.push(truncate(&text, MAX_DETAIL_CHARS));
+        row.extend(has_left.then(|| m.encryption_text()));
         t.add_row(row);
     }
     t.to_string()

@@ -6,21 +6,23 @@ use crate::{
         receive_and_send::policy::{apply::warn, expiring},
     },
     connect::call_error,
-    output::print,
+    output::{now_ms, print},
 };
 use anyhow::{Context, bail, ensure};
 use data_encoding::HEXLOWER;
 use sealane_admin_client::policy;
 use sealane_cluster_admin::{CallError, Cluster};
-use sealane_content::{ImportedKey, SigningCertificate};
-use sealane_policy::{PolicySnapshot, document_key, smime_keys, user_key_name};
-use sealane_types::Mailbox;
+use sealane_content::{ImportedKey, Keyring, SigningCertificate};
+use sealane_policy::{KeyLookup, PolicySnapshot, document_key, smime_keys, user_key_name};
+use sealane_policy_check::PolicyKeys;
+use sealane_types::{DomainName, Mailbox};
 use sealane_wire::v1::{self, document::Kind};
 use serde_json::json;
 use std::{
     collections::BTreeMap,
     io::{IsTerminal, Write},
     path::{Path, PathBuf},
+    slice,
     time::Duration,
 };
 use tokio::time::{Instant, sleep};
@@ -30,6 +32,8 @@ use tonic::Code;
 const CONFLICT_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 const MIN_FINGERPRINT_DIGITS: usize = 8;
+/// The start of a certificate in PEM, or of armored OpenPGP keys.
+const BEGIN: &str = "-----BEGIN";
 
 /// Reads the beginning of a fingerprint, also as openssl prints it.
 pub(super) fn parse_fingerprint(text: &str) -> Result<String, String> {
@@ -146,8 +150,40 @@ impl Selection {
         HEXLOWER.encode(fingerprint).starts_with(&self.fingerprint)
     }
 
-    /// Returns the change that takes the selected keys of users out of `documents`, and their number.
-    fn removal(&self, documents: Vec<v1::Document>) -> (v1::PolicyApplyRequest, usize) {
+    /// Takes a partner's selected keys out of `document` if none of its keys there is valid. Returns the number of
+    /// blocks of text that have gone. A block that also has somebody else's key stays.
+    fn remove_lapsed(&self, policy: &PolicySnapshot, document: &mut v1::ProtectionDocument) -> usize {
+        let rule = DomainName::parse(&document.name).ok().and_then(|name| policy.protections().of(&name));
+        let keys = PolicyKeys::at(now_ms() / 1000);
+        if rule.is_none_or(|rule| !keys.recipient(rule.document(), slice::from_ref(&self.address)).chosen.is_empty()) {
+            return 0;
+        }
+        let is_own = |owner: &String| user_key_name(owner).as_ref() == Some(&self.address);
+        let is_selected = |block: &str| {
+            let certificates = SigningCertificate::all(block.as_bytes()).into_iter();
+            let certificates = certificates.map(|own| (own.addresses.iter().any(is_own), own.fingerprint));
+            let keyring = Keyring::read(block.as_bytes()).unwrap_or_default();
+            let all: Vec<_> = certificates.chain(keyring.list().map(|(owner, id, _)| (is_own(&owner), id))).collect();
+            !all.is_empty() && all.iter().all(|(is_own, id)| *is_own && self.has_fingerprint(id))
+        };
+        let mut count = 0;
+        for text in [&mut document.recipients_pem, &mut document.recipient_keys] {
+            let mut blocks = text.split(BEGIN);
+            let start = blocks.next().unwrap_or_default().to_owned();
+            let (gone, kept): (Vec<_>, Vec<_>) =
+                blocks.map(|rest| [BEGIN, rest].concat()).partition(|b| is_selected(b));
+            count += gone.len();
+            *text = if kept.is_empty() && !gone.is_empty() { String::new() } else { start + &kept.concat() };
+        }
+        if document.only_given && document.recipients_pem.is_empty() && document.recipient_keys.is_empty() {
+            document.no_keys = document.pickup || document.learning.is_some();
+            document.only_given = !document.no_keys;
+        }
+        count
+    }
+
+    /// Returns the change that takes the selected keys out of the policy, and the numbers of users' and partners' keys.
+    fn removal(&self, policy: &PolicySnapshot, documents: Vec<v1::Document>) -> (v1::PolicyApplyRequest, usize, usize) {
         let is_selected = |key: &v1::SmimeKey| {
             certificate(key).is_some_and(|own| {
                 self.has_fingerprint(&own.fingerprint)
@@ -155,13 +191,14 @@ impl Selection {
             })
         };
         let mut request = v1::PolicyApplyRequest::default();
-        let mut count = 0;
+        let (mut count, mut lapsed) = (0, 0);
         for mut document in documents {
-            let before = smime_keys(&document).count();
+            let (before, lapsed_before) = (smime_keys(&document).count(), lapsed);
             match &mut document.kind {
                 Some(Kind::UserKey(user)) => user.smime.retain(|key| !is_selected(key)),
                 Some(Kind::Protection(protection)) => {
                     protection.smime_users.retain(|key| !is_selected(key));
+                    lapsed += self.remove_lapsed(policy, protection);
                     protection.relies_on_others |= protection.smime_users.is_empty() && protection.smime.is_none();
                 }
                 _ => continue,
@@ -170,11 +207,11 @@ impl Selection {
             count += before - left;
             if left == 0 && matches!(document.kind, Some(Kind::UserKey(_))) {
                 request.remove.push(document_key(&document));
-            } else if left < before {
+            } else if left < before || lapsed > lapsed_before {
                 request.documents.push(document);
             }
         }
-        (request, count)
+        (request, count, lapsed)
     }
 }
 
@@ -196,11 +233,11 @@ pub(super) async fn remove(
 ) -> anyhow::Result<()> {
     let cluster = connection.entries()?;
     let address = &selection.address;
-    let mut removed = 0;
+    let (mut removed, mut lapsed) = (0, 0);
     let mut is_confirmed = yes || !std::io::stdin().is_terminal();
     let reply = change_policy(&cluster, |current| {
         let request;
-        (request, removed) = selection.removal(current.documents);
+        (request, removed, lapsed) = selection.removal(&PolicySnapshot::from_wire(&current)?, current.documents);
         if removed > 0 && !std::mem::replace(&mut is_confirmed, true) {
             confirm(removed, address)?;
         }
@@ -209,7 +246,7 @@ pub(super) async fn remove(
     let revision = reply.await?.revision;
     let mut learnt = cluster.learnt_keys(address).await.map_err(call_error)?;
     learnt.retain(|key| selection.has_fingerprint(&key.fingerprint));
-    if removed == 0 && learnt.is_empty() {
+    if removed + lapsed == 0 && learnt.is_empty() {
         bail!(
             "{address} has no such key of a user, and no learnt one: see sealane keys list. \
              Change a domain's key, or a partner's in the policy, with sealane policy edit"
@@ -219,14 +256,16 @@ pub(super) async fn remove(
         let request = v1::BlockLearntKeysRequest { address: address.clone(), fingerprint: key.fingerprint.clone() };
         cluster.block_learnt_keys(&request).await.map_err(call_error)?;
     }
-    let had_published = learnt.extract_if(.., |key| key.domain == v1::LearntKey::PUBLISHED).count() > 0;
-    print(output, &json!({ "removed": removed, "blocked": learnt.len(), "revision": revision }), || {
+    let has_had_key = learnt.extract_if(.., |key| !key.is_certificate()).count() > 0;
+    print(output, &json!({ "removed": removed + lapsed, "blocked": learnt.len(), "revision": revision }), || {
         let removal = (removed > 0)
             .then(|| format!("Private keys of {address} removed: {removed}. The policy has revision {revision}."));
         let block = (!learnt.is_empty())
             .then(|| format!("The learnt certificate of {address} is blocked. Only a newer one is learnt again."));
-        let forgotten = had_published.then(|| format!("It no longer counts that {address} has published a key."));
-        removal.into_iter().chain(block).chain(forgotten).collect::<Vec<_>>().join("\n")
+        let invalid = (lapsed > 0)
+            .then(|| format!("Invalid keys of {address} removed: {lapsed}. Remove them from your policy file too."));
+        let forgotten = has_had_key.then(|| format!("It no longer counts that {address} has had a key."));
+        removal.into_iter().chain(invalid).chain(block).chain(forgotten).collect::<Vec<_>>().join("\n")
     });
     Ok(())
 }

@@ -157,7 +157,7 @@ fn of_learnt(key: &v1::LearntKey, is_trusted: bool) -> Row {
 async fn all_learnt(cluster: &Cluster, policy: &PolicySnapshot, address: &str) -> anyhow::Result<Vec<Row>> {
     let mut rows = Vec::new();
     let mut entries = cluster.learnt_keys(address).await.map_err(call_error)?;
-    entries.retain(|entry| entry.domain != v1::LearntKey::PUBLISHED);
+    entries.retain(v1::LearntKey::is_certificate);
     for listed in entries.chunks(LEARNT_AT_ONCE) {
         let addresses: Vec<_> = listed.iter().map(|key| key.address.clone()).collect();
         let certificates = cluster.learnt_certificates(&addresses).await;

@@ -268,6 +268,8 @@ pub(crate) struct FirstPolicy {
     pub(crate) route: Option<String>,
     /// The tenant that keeps the mailboxes. It decides the route.
     pub(super) tenant: Option<Tenant>,
+    /// The field `letters` of the Domain documents, or nothing.
+    pub(super) letters: String,
     pub(crate) submitter: String,
     /// The MX host of the domains' MTA-STS policies, if they get one.
     pub(crate) mta_sts_mx: Option<String>,
@@ -321,8 +323,9 @@ impl FirstPolicy {
             text += &format!(
                 "kind: Domain\nname: {}\n{recipients}\n\
                  # Mail that aliases forward to other sites gets a sender in this domain, and passes SPF.\n\
-                 srs: true\n{route}{mta_sts}---\n",
-                quoted(domain)
+                 srs: true\n{route}{mta_sts}{}---\n",
+                quoted(domain),
+                self.letters
             );
         }
         let senders: Vec<String> = self.domains.iter().map(|d| format!("@{d}")).collect();
@@ -435,6 +438,7 @@ mod tests {
     fn the_initial_policy_is_valid() {
         for route in [None, Some("[2001:db8::1]:25"), Some("imap.example.org")] {
             let policy = FirstPolicy {
+                letters: String::new(),
                 domains: vec!["example.org".into(), "example.net".into()],
                 route: route.map(str::to_owned),
                 tenant: None,

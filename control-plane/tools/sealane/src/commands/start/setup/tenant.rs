@@ -161,7 +161,7 @@ impl Tenant {
         let of_domains: String = self.domains.iter().map(of_domain).collect();
         format!(
             "---\n# The tenant's outgoing mail. See docs/tenants.md.\n{}{of_domains}---\n\
-             # Mail with this tag, or marked as confidential, is encrypted, or else the recipient reads it in a \
+             # Mail with this tag is encrypted, or else the recipient reads it in a \
              browser.\nkind: Flow\nname: secure\n\
              rules:\n  - {{ name: tag, if: \"subject.contains('[secure]') || header('Sensitivity') == \
              'company-confidential'\", encrypt: required }}\n---\nkind: Expectation\nname: tenant\ncases:\n{}",
@@ -272,7 +272,8 @@ impl Tenant {
         });
         let others = [
             format!(
-                "Send all outgoing mail through the relays:\n   New-OutboundConnector -Name 'To Sealane' \
+                "Send all outgoing mail through the relays, and never as winmail.dat, which a phone cannot open:\n   \
+                 Set-RemoteDomain -Identity Default -TNEFEnabled $false\n   New-OutboundConnector -Name 'To Sealane' \
                  -ConnectorType Partner -RecipientDomains '*' -UseMXRecord $false -SmartHosts {hostname} -TlsSettings \
                  DomainValidation -TlsDomain {hostname}"
             ),
@@ -337,6 +338,7 @@ mod tests {
         for option in [ID, "", "google"] {
             let tenant = tenant(option, "example.org").unwrap();
             let first = FirstPolicy {
+                letters: String::new(),
                 domains: tenant.domains.clone(),
                 route: None,
                 tenant: Some(tenant.clone()),
