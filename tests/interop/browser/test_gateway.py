@@ -1,23 +1,18 @@
 """A clinic that uses Sealane as its encryption gateway, with openssl, NSS, gpg and Chromium as the other side."""
 
-import email
-import email.policy
 import http.client
-import itertools
 import json
+import random
 import re
 import ssl
 import urllib.parse
 
 import pytest
-from harness import mail, pickup, process, smime, wait
-from harness.cluster import cluster as start_cluster
+from harness import mail, smime, wait
+from harness.clinic import ANN, ENTITY, GUS, SECRET, parsed
+from harness.clinic import clinic as start_clinic
 from harness.next_hop import text_of
 
-ANN = "ann@clinic.example"
-GUS = "gus@practice.example"
-SECRET = "The biopsy is benign."
-ENTITY = f"Content-Type: text/plain\r\n\r\n{SECRET}\r\n".encode()
 POLICY = """
 kind: Domain
 name: clinic.example
@@ -44,71 +39,10 @@ pickup: {{ answers: true, lifetime: 30d, replyDomain: secure.clinic.example }}
 """
 
 
-class Clinic:
-    def __init__(self, cluster, ca):
-        self.cluster, self.hop, self.ca = cluster, cluster.next_hop, ca
-        self._numbers = itertools.count()
-        self.gpg(f"--quick-generate-key {GUS} future-default default 0")
-        self.policy = POLICY.format(root=json.dumps(ca.root), openpgp=json.dumps(self.gpg("--export --armor")))
-        cluster.apply(self.policy)
-        self.add_user("ann")
-
-    def gpg(self, arguments):
-        return self.ca.run(f"gpg --homedir . --batch --pinentry-mode loopback --passphrase= {arguments}").stdout
-
-    def change_keys(self, *arguments):
-        self.cluster.sealane("keys", *arguments)
-        # This waits until the relays have the present policy.
-        self.cluster.apply("kind: Domain\nname: other.example\n")
-
-    def add_user(self, name):
-        (password := self.ca.folder / "password").write_text(f"{smime.PASSWORD}\n")
-        self.change_keys("add", self.ca.issue(name, f"{name}@clinic.example"), "--password-file", password)
-
-    def states(self, owner):
-        return [key["state"] for key in self.cluster.json("keys", "list", owner)["keys"]]
-
-    def submit(self, sender, recipient, subject):
-        content = mail.message(sender, recipient, subject, SECRET).as_bytes()
-        with self.cluster.smtp("SUBMISSION", relay=next(self._numbers) % 2) as client:
-            return mail.send(client, sender, recipient, content)
-
-    def next_mail(self, recipient, action):
-        """Returns the bytes of the mail that `recipient` gets because of `action`."""
-        earlier = len(self.hop.contents(recipient))
-        assert action() in (250, None)
-        return wait.until(f"a mail to {recipient}", lambda: self.hop.contents(recipient)[earlier:])[0]
-
-    def write(self, recipient, subject="Results", sender=ANN):
-        return self.next_mail(recipient, lambda: self.submit(sender, recipient, subject))
-
-    def receive(self, sender, entity, recipient=ANN):
-        content = f"From: {sender}\r\nTo: {recipient}\r\nSubject: Findings\r\n".encode() + entity
-        with self.cluster.smtp("MX") as client:
-            return self.next_mail(recipient, lambda: mail.send(client, sender, recipient, content))
-
-    def open(self, browser, recipient, notice):
-        assert SECRET.encode() not in notice and "not confidential" in text_of(parsed(notice))
-        browser.open(pickup.link_in(parsed(notice)))
-        browser.fill("code", pickup.ask_for_code(browser, self.hop, recipient))
-        browser.press("Open the message")
-        assert SECRET in browser.text()
-
-
-def parsed(content):
-    return email.message_from_bytes(content, policy=email.policy.default)
-
-
 @pytest.fixture(scope="module")
 def clinic(programs, tmp_path_factory):
-    with (
-        start_cluster(programs, tmp_path_factory.mktemp("clinic")) as cluster,
-        smime.authority(tmp_path_factory.mktemp("ca")) as ca,
-    ):
-        try:
-            yield Clinic(cluster, ca)
-        finally:
-            process.run("gpgconf", "--homedir", ca.folder, "--kill", "all")
+    with start_clinic(programs, tmp_path_factory, POLICY) as running:
+        yield running
 
 
 def a_partner_writes_renews_and_is_revoked(clinic):
@@ -223,6 +157,15 @@ def test_predictions_and_records_know_the_learnt_certificates(clinic, tmp_path):
     latest = cluster.messages("--to", sue)[0]["id"]
     shown = wait.until("the record", lambda: re.findall("not encrypted.*", cluster.sealane("message", "show", latest).stdout))
     assert "revoked" in shown[0]
+
+
+def test_a_bounce_says_that_encryption_has_made_a_scan_too_large(clinic):
+    scan = mail.message(ANN, GUS, "Scan")
+    # aiosmtpd takes 32 MiB.
+    scan.add_attachment(random.randbytes(19_000_000), "application", "pdf", filename="scan.pdf")
+    with clinic.cluster.smtp("SUBMISSION") as client:
+        client.send_message(scan)
+    clinic.hop.wait_for(ANN, "was encrypted, which has made it more than a third larger")
 
 
 def test_a_lifted_hold_ends_and_the_record_says_what_a_message_has_taught(clinic):

@@ -186,7 +186,7 @@ def test_a_protected_message_is_read_with_its_attachment(cluster, browser):
     browser.review("pickup-protected-code")
     answer(browser, code, "Open the message")
     assert browser.text("h1") == "Your results" and TEXT in browser.text()
-    assert content["Date"] in browser.text("dl") and browser.text("pre").strip() == letters.PLAIN_TABLE
+    assert f"{content['Date'].datetime:%-d %B %Y, %H:%M} UTC" in browser.text("dl") and browser.text("pre").strip() == letters.PLAIN_TABLE
     assert browser.styles("pre", "white-space") == ["pre"] and "monospace" in browser.styles("pre", "font-family")[0]
     browser.review("pickup-message")
 
@@ -274,8 +274,9 @@ def test_hostile_html_runs_and_loads_nothing(cluster, browser):
     with socket.create_server(("127.0.0.1", 0)) as server:
         url = f"https://127.0.0.1:{server.getsockname()[1]}/"
         letter = read_html(cluster, browser, "hal", letters.hostile(url), add_footer)
-        for warning in ("images are not shown", "were removed", "formatting is missing"):
-            assert warning in browser.text("[role=alert]")
+        assert "cannot show all" in browser.text("[role=alert]") and "images are not shown" in browser.text(".note")
+        for warning in ("were removed", "formatting is missing"):
+            assert warning in browser.text("#omissions")
         browser.review("pickup-hostile-html")
         with browser.frame():
             check_document()

@@ -49,3 +49,26 @@ def test_a_help_desk_follows_a_letter_to_its_mails_but_gets_no_link_and_no_code(
     delivered = {step["mail"]: step["id"] for step in letter["steps"] if step["kind"] == "mail-delivered"}
     assert letter["state"] == "offer-delivered" and delivered == {"offer": ids["offer"], "code": ids["code"]}
     assert ids["letter"] in cluster.sealane("events", "--id", ids["offer"], identity="shop-desk").stdout
+
+
+def test_a_help_desk_resends_a_notice_and_withdraws_a_link(cluster, console, browser):
+    sender, right, wrong = "lab@shop.example", "tom@home.example", "tim@home.example"
+    cluster.apply("kind: Protection\nname: shop.example\nencrypt: { require: ['@home.example'], lookUp: false, otherwise: pickup }")
+    with cluster.smtp("SUBMISSION") as client:
+        client.send_message(mail.message(sender, f"{right}, {wrong}", "Results"))
+    (row,) = (row for row in wait.until("the message", lambda: cluster.messages("--to", wrong)) if not row["letterMail"])
+
+    console.resume(browser, "hal")
+    browser.open(f"{console.url}/messages/{row['id']}")
+    wait.until("both links", lambda: browser.control(f"Resend the notice to {right}") and browser.control(f"Withdraw the link of {wrong}"))
+    browser.review("console-links")
+    browser.press(f"Resend the notice to {right}")
+    wait.until("the second notice", lambda: len(cluster.next_hop.mails(right)) == 2)
+    browser.press(f"Withdraw the link of {wrong}")
+    browser.review("console-withdraw")
+    browser.press("Withdraw the link")
+    assert "had not been opened" in browser.text("body") and not browser.control(f"Withdraw the link of {wrong}")
+    assert wrong in text_of(cluster.next_hop.wait_for(sender, "withdrawn"))
+
+    browser.open(f"{console.url}/messages?encryption=pickup")
+    assert browser.texts("td[data-label=Encryption]") == ["Pick-up"]

@@ -26,7 +26,7 @@ ARGUMENTS = [
 ]
 # Nothing but loopback and the hosts that a test names can be reached, whatever a page asks for.
 RESOLVER_RULES = ["MAP * ~NOTFOUND", "EXCLUDE 127.0.0.1", "EXCLUDE localhost", "EXCLUDE *.localhost"]
-WIDTHS = {"wide": 1280, "narrow": 400}
+WIDTHS = {"wide": 1280, "narrow": 360}
 HEIGHT = 800
 MAX_SCREENSHOT_HEIGHT = 4000
 TIME_ZONE = "Asia/Tokyo"
