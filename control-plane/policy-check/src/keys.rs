@@ -127,6 +127,11 @@ impl KeyLookup for PolicyKeys {
         entries.any(|entry| entry.domain == domain && entry.state() != State::Blocked)
     }
 
+    fn is_lapse_accepted(&self, address: &str) -> bool {
+        let mut entries = self.learnt.get(address).into_iter().flatten();
+        entries.any(|entry| entry.domain == LearntKey::LAPSED && entry.state() == State::Blocked)
+    }
+
     /// Chooses as [`sealane_content::Identities::signer`] does.
     fn signing(&self, document: &ProtectionDocument, names: &[String]) -> (Formats, Option<String>) {
         let parsed = self.of(document);

@@ -45,6 +45,8 @@ pub(crate) fn summarize(record: &Record, query: &Query) -> Option<v1::MessageSum
         Some((_, is_selected, _, outcome)) => is_selected.then_some(*outcome)?,
         None => record.outcomes.first().filter(|o| is_wanted(o.state) && query.encryption.is_none())?,
     };
+    // Whoever asks for a form wants to know who has got the mail in it.
+    ranked.retain(|(_, is_selected, ..)| *is_selected || query.encryption.is_none());
     let mut encryptions = Vec::new();
     for one in ranked.iter().map(|(_, _, recipient, outcome)| encryption(recipient, outcome)) {
         if one != MailEncryption::Unspecified && !encryptions.contains(&one.into()) {

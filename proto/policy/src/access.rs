@@ -33,7 +33,7 @@ pub(crate) use lint::{RESULT_WORDS, flow_condition_hints, hints};
 pub(crate) use listeners::{applies_to, listener_name, parse_listener};
 pub use postponed::Postponed;
 pub(crate) use reach::Addresses;
-pub(crate) use requests::has_tag;
+pub(crate) use requests::{LABELS_FIELD, has_tag};
 pub(crate) use rule::{Rule, refuses, widen};
 pub(crate) use selector::{Pending, Selector};
 pub(crate) use yaml::{

@@ -84,9 +84,14 @@ impl FlowRule {
         self.selector.reads_arrival()
     }
 
-    /// Whether the condition has `hasTag`.
-    pub fn reads_tags(&self) -> bool {
-        !self.selector.tags().is_empty()
+    /// Whether the condition has `hasTag` or `hasLabel`.
+    pub fn reads_requests(&self) -> bool {
+        self.selector.has_requests()
+    }
+
+    /// Whether the condition looks into the body.
+    pub fn reads_body(&self) -> bool {
+        self.reads_arrival() || self.reads_requests()
     }
 
     pub(crate) fn reads_size(&self) -> bool {

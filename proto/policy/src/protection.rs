@@ -88,7 +88,8 @@ fn lacking(x: &ProtectionDocument, is_asked: bool) -> Result<(), FieldError> {
             "is pickup, and encrypt.require is missing: only mail that has to be encrypted is kept for pick-up",
         );
     }
-    if x.decrypt && !has_signing_key(x) {
+    // A gateway is set up before its first user has a key.
+    if x.decrypt && !has_signing_key(x) && !is_asked {
         return err("decrypt", "needs sign.smime, sign.openpgp or a UserKey: their keys open the mail");
     }
     if x.require.is_empty() && x.prefer.is_empty() && !has_signing_key(x) && !is_asked {

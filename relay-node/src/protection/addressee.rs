@@ -17,6 +17,8 @@ pub(crate) struct Addressee {
     pub(super) learnt: Learnt,
     /// Whether any relay has found a key of it in DNS or WKD. It is known only after a look-up.
     pub(super) has_published: bool,
+    /// Whether an administrator has accepted that its keys in the policy are invalid. Likewise.
+    pub(super) is_lapse_accepted: bool,
 }
 
 /// What the look-up of a learnt certificate has found. A certificate is in DER.
@@ -40,6 +42,7 @@ impl Addressee {
             is_own_mailbox: false,
             learnt: Learnt::Nothing,
             has_published: false,
+            is_lapse_accepted: false,
             number: recipient.number,
             mailbox: recipient.mailbox.clone(),
             named: recipient.named().as_given().to_lowercase(),

@@ -164,7 +164,9 @@ impl MessageKeys {
 
     /// Whether `recipient` is known to have had a key, if it has no valid one now.
     pub(super) fn has_had_key(&self, recipient: &Addressee) -> bool {
-        self.lists(recipient) || recipient.learnt == Learnt::Invalid || recipient.has_published
+        (self.lists(recipient) && !recipient.is_lapse_accepted)
+            || recipient.learnt == Learnt::Invalid
+            || recipient.has_published
     }
 
     /// Whether a certificate of `recipient` has expired by `now`.

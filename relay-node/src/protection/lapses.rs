@@ -12,7 +12,7 @@ use sealane_policy::{PolicySnapshot, decision::KeyState, user_key_name};
 use sealane_runtime::world;
 use sealane_types::Mailbox;
 use sealane_wire::v1::{LearntKey, learnt_key::State};
-use std::collections::HashSet;
+use std::collections::HashMap;
 
 fn published(mailbox: &Mailbox) -> LearntKey {
     entry(LearntKey::PUBLISHED, user_key_name(&mailbox.to_string()).unwrap_or_default())
@@ -62,20 +62,33 @@ impl Protector {
         let publications = |r: &Addressee| Vec::from_iter(r.lookup_addresses().iter().map(published));
         let wanted: Vec<_> = recipients.iter().flat_map(|r| publications(r).into_iter().chain([lapsed(r)])).collect();
         let found = service.table.find(&wanted).await;
-        let facts = found.iter().flatten().filter(|fact| fact.state() == State::Usable);
-        let facts: HashSet<_> = facts.map(|fact| (fact.domain.as_str(), fact.address.as_str())).collect();
-        let holds = |fact: &LearntKey| facts.contains(&(fact.domain.as_str(), fact.address.as_str()));
+        let states = found.iter().flatten().map(|fact| ((fact.domain.as_str(), fact.address.as_str()), fact.state()));
+        let states: HashMap<_, _> = states.collect();
+        let state_of = |fact: &LearntKey| states.get(&(fact.domain.as_str(), fact.address.as_str())).copied();
+        let holds = |fact: &LearntKey| state_of(fact) == Some(State::Usable);
         let mut changes = Vec::new();
         for recipient in recipients {
             recipient.has_published = keys.looks_up(recipient) && publications(recipient).iter().any(holds);
+            recipient.is_lapse_accepted = state_of(&lapsed(recipient)) == Some(State::Blocked);
             let state = keys.state(recipient, discovered, world::now_ms() / 1000);
             let lacks_key = matches!(state, KeyState::Missing(_) | KeyState::Unanswered(_));
             let has_lapsed = lacks_key && keys.has_had_key(recipient);
             if found.is_err() && lacks_key && policy.never_downgrades(&recipient.owed) {
                 recipient.learnt = Learnt::Unreachable;
-            } else if found.is_ok() && state != KeyState::Unreachable && has_lapsed != holds(&lapsed(recipient)) {
-                changes
-                    .push(service.record(lapsed(recipient), if has_lapsed { State::Usable } else { State::Revoked }));
+            } else if found.is_ok() && state != KeyState::Unreachable {
+                let steps: &[State] = match (has_lapsed, holds(&lapsed(recipient))) {
+                    (true, false) => &[State::Usable],
+                    (false, true) => &[State::Revoked],
+                    // With a new key, the next lapse counts again. Only a usable entry replaces a blocked one.
+                    (false, false) if recipient.is_lapse_accepted && !lacks_key => &[State::Usable, State::Revoked],
+                    _ => continue,
+                };
+                let fact = lapsed(recipient);
+                changes.push(async move {
+                    for step in steps {
+                        service.record(fact.clone(), *step).await;
+                    }
+                });
             }
         }
         join_all(changes).await;

@@ -4,11 +4,12 @@ import base64
 import csv
 import email.policy
 import json
+import re
 import shlex
 
 import pytest
 from harness import mail, pickup, process, wait
-from harness.clinic import ANN, ENTITY, SECRET, parsed
+from harness.clinic import ANN, ENTITY, GUS, SECRET, parsed
 from harness.clinic import clinic as start_clinic
 from harness.next_hop import text_of
 
@@ -126,8 +127,8 @@ def test_no_message_of_a_conversation_leaves_in_clear(clinic, browser):
     answer = parsed(clinic.next_mail(BOB, lambda: browser.press("Send the answer")))
     assert answer["Subject"] == "[secure] Re: Secure: your results"
     send(clinic, quoting(answer, "RE:", BOB, answer["Reply-To"], cc=daughter))
-    # 11. He forwards her answer as an attachment.
-    attached = mail.message(BOB, colleague, f"Fwd: {answer['Subject']}")
+    # 11. He forwards her answer as an attachment, under a subject of his own.
+    attached = mail.message(BOB, colleague, "See the attachment")
     attached.add_attachment(answer)
     send(clinic, attached)
     # 12. The doctor is back, and replies to the second message.
@@ -175,6 +176,20 @@ def test_a_partner_whose_key_is_revoked_gets_links_until_the_key_is_removed(clin
 
     wait.until("the last record", lambda: forms("--encryption", "none") == ["none"] * 2)
     assert set(forms()) == {"none", "encrypted", "pickup", ""}
+
+
+def test_a_revoked_key_in_the_policy_no_longer_counts_once_it_is_removed(clinic):
+    cluster = clinic.cluster
+    fingerprint = re.search(r"^fpr:+(\w+)", clinic.gpg("--list-keys --with-colons"), re.MULTILINE)[1]
+    revocation = (clinic.ca.folder / "openpgp-revocs.d" / f"{fingerprint}.rev").read_text().split("\n:", 1)[1]
+    revoked = re.sub(r"openpgpKeys: .*", lambda _: f"openpgpKeys: {json.dumps(clinic.gpg('--export --armor') + revocation)}", clinic.policy)
+    for _ in range(2):
+        cluster.apply(revoked)
+        assert pickup.link_in(parsed(clinic.write(GUS)))
+        cluster.sealane("keys", "remove", GUS)
+        assert shows_secret(clinic.write(GUS)) and f"{GUS} has had" not in cluster.sealane("doctor", check=False).stdout
+        cluster.apply(clinic.policy)
+        assert parsed(clinic.write(GUS)).get_content_type() == "multipart/encrypted"
 
 
 def show_mail(browser, message, name):

@@ -45,7 +45,9 @@ fn holder<'a>(m: &'a StoredMessage, address: &str, view: &CallerView) -> Result<
 
 /// A message of another team is answered like one that is gone.
 fn not_queued(id: MessageId) -> Status {
-    Status::not_found(format!("{id} is not in the queue, so it has no open link: see sealane message show {id}"))
+    Status::not_found(format!(
+        "{id} is not in the queue, so it has no open link. If it is a notice, sealane message show {id} names its message"
+    ))
 }
 
 fn ended() -> Status {

@@ -145,6 +145,14 @@ pub(crate) fn apply<T: WriteTables>(s: &mut ApplyContext<'_, T>, op: v1::LearntK
         }
         Some(Change::Block(block)) => {
             action = Some("keys.block");
+            let lapse =
+                LearntKey { domain: LearntKey::LAPSED.into(), address: block.address.clone(), ..Default::default() };
+            if block.has_lapsed
+                && let Some(Learning { row, evicted }) = learning(s.tables, &lapse, s.now)?
+            {
+                evicted.inspect(|old| s.tables.delete(TABLE, &row_key(old)));
+                put(s.tables, TABLE, &row_key(&row), &row);
+            }
             let is_named = |row: &LearntKey| block.fingerprint.is_empty() || block.fingerprint == row.fingerprint;
             for row in of_address(s.tables, &block.address)? {
                 if row.state() != State::Blocked && is_named(&row) {

@@ -30,12 +30,14 @@ fn findings(policy: &PolicySnapshot, entries: &[LearntKey], now_ms: u64) -> Vec<
     }
     let keys = PolicyKeys::at(now_ms / 1000);
     let lapsed = by_address.into_iter().filter(|(address, own)| has_lapsed(policy, &keys, address, own, now_ms));
+    let result = if policy.protections().iter().all(|rule| rule.document().never_downgrade) {
+        "its mail becomes a link for pick-up, or is refused"
+    } else {
+        "its mail leaves in clear, unless a tag or require applies"
+    };
     let finding = |(address, _): (&str, _)| {
         let address = printable(address);
-        let text = format!(
-            "{address} has had a key, and none that is valid can be found now\n\
-             its mail is no longer encrypted: it leaves in clear, unless a tag, require or neverDowngrade applies"
-        );
+        let text = format!("{address} has had a key, and none that is valid can be found now\n{result}");
         let help =
             format!("ask for a signed message or a new key. If there will be none: sealane keys remove {address}");
         warn(SUBJECT, text, help).about(address)

@@ -16,6 +16,7 @@ mod help;
 mod input;
 mod local_config;
 mod output;
+mod prompt;
 mod x509;
 
 use clap::{Args, CommandFactory, FromArgMatches, Parser, ValueEnum};

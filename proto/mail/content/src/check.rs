@@ -127,9 +127,16 @@ pub fn is_encrypted(message: &[u8]) -> bool {
     encryption_format(message).is_some()
 }
 
-/// Whether a message has the form of encrypted mail, however weak or damaged its encryption is.
+/// Whether a message has the form of encrypted mail, however weak or damaged its encryption is, and even if a server has
+/// wrapped it to add a footer.
 pub fn has_encrypted_form(message: &[u8]) -> bool {
+    let is_encrypted = |part: crate::mime::ContentType| {
+        let smime_type = part.parameter("smime-type").unwrap_or_default().to_ascii_lowercase();
+        ["multipart/encrypted", "application/pgp-encrypted"].contains(&part.kind.as_str())
+            || smime_type.ends_with("enveloped-data")
+    };
     crate::ciphertext(message).is_some()
+        || crate::mime::entities(message).any(|(_, content_type)| is_encrypted(content_type))
         || matches!(outermost(&inside_signatures(message)), Layer::Closed(finding) if finding.encrypted != Encrypted::No)
 }
 

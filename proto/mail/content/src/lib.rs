@@ -23,6 +23,7 @@
 
 mod address;
 mod armor;
+mod attached;
 mod automatic;
 mod base64;
 mod ber;
@@ -51,6 +52,7 @@ mod smime;
 pub mod timestamp;
 mod trust;
 
+pub use attached::for_each_attached;
 pub use automatic::{is_automatic_reply, is_invitation};
 pub use check::{
     check, encryption_format, has_encrypted_form, is_encrypted, is_protected, is_signed, may_be_encrypted,

@@ -70,7 +70,8 @@ mod tests {
         let heading = Heading { from: "a@b.example", to: "c@d.example", message_id: "2@a", date: 0, fields: &[] };
         let mail = String::from_utf8(receipt.compose(&Style::default()).write(&heading)).unwrap();
         assert!(mail.is_ascii() && mail.contains("\nSubject: Read: Results Bcc: eve@far.example\r\n"), "{mail}");
-        let fields = "Final-Recipient: utf-8; j\\x{F6}rg@home.example\r\nOriginal-Message-ID: <1@clinic.example>\r\nDis";
+        let fields =
+            "Final-Recipient: utf-8; j\\x{F6}rg@home.example\r\nOriginal-Message-ID: <1@clinic.example>\r\nDis";
         assert!(mail.contains("multipart/report; report-type=disposition-notification;") && mail.contains(fields));
     }
 }

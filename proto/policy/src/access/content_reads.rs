@@ -4,7 +4,7 @@
 //! Each field and each test becomes a variable when the condition is parsed, so a relay knows in advance which
 //! fields to decode. Values are in lower case, like all that conditions read. The condition's own
 //! texts are put into the same form, or `header('X-Spam-Flag') == 'YES'` would never hold.
-use super::requests::{LABELS_FIELD, has_label, has_tag, tag_word};
+use super::requests::{LABELS_FIELD, has_label, has_tag, is_mistyped_id, tag_word};
 use crate::address::fold;
 use cel::{
     Value,
@@ -31,7 +31,7 @@ pub(super) struct ContentReads {
     /// The words of `hasTag`.
     pub(super) tags: Vec<String>,
     /// The ids and names of `hasLabel`.
-    labels: Vec<String>,
+    pub(super) labels: Vec<String>,
 }
 
 /// What conditions can read of a message only at its end. `None` is not known.
@@ -39,8 +39,8 @@ pub(super) struct ContentReads {
 pub(crate) struct WholeMessage<'a> {
     pub(crate) size: Option<u64>,
     pub(crate) arrived_protected: Option<bool>,
-    /// The subjects of the messages that a bounce returns.
-    pub(crate) returned_subjects: &'a [String],
+    /// The names and values of the fields with which the messages inside it may ask for protection.
+    pub(crate) enclosed: &'a [(&'static str, String)],
 }
 
 /// Whether `name` is a field name (RFC 5322 section 3.6.8). An asterisk is refused, because its
@@ -79,12 +79,13 @@ impl ContentReads {
         let mut all: Vec<(String, Value)> = Vec::new();
         for (name, text) in self.fields.iter().zip(fields).filter_map(|(name, text)| Some((name, (*text)?))) {
             all.push((variable(name), text.into()));
+            let enclosed = whole.enclosed.iter().filter(|(own, _)| own == name).map(|(_, text)| text.as_str());
+            let texts = std::iter::once(text).chain(enclosed);
             for word in self.tags.iter().filter(|_| name == SUBJECT) {
-                let is_tagged = has_tag(text, word) || whole.returned_subjects.iter().any(|one| has_tag(one, word));
-                all.push((test_variable(HAS_TAG, word), is_tagged.into()));
+                all.push((test_variable(HAS_TAG, word), texts.clone().any(|text| has_tag(text, word)).into()));
             }
             for label in self.labels.iter().filter(|_| name == LABELS_FIELD) {
-                all.push((test_variable(HAS_LABEL, label), has_label(text, label).into()));
+                all.push((test_variable(HAS_LABEL, label), texts.clone().any(|text| has_label(text, label)).into()));
             }
         }
         let size = whole.size.filter(|_| self.has_size).map(|size| i64::try_from(size).unwrap_or(i64::MAX));
@@ -96,7 +97,7 @@ impl ContentReads {
 
     /// Returns the variables for a message without any field.
     pub(super) fn samples(&self) -> Vec<(String, Value)> {
-        let whole = WholeMessage { size: Some(1), arrived_protected: Some(false), returned_subjects: &[] };
+        let whole = WholeMessage { size: Some(1), arrived_protected: Some(false), enclosed: &[] };
         self.variables(&vec![Some(""); self.fields.len()], whole)
     }
 
@@ -142,6 +143,9 @@ impl ContentReads {
             Expr::Call(call) if call.func_name == HAS_LABEL => {
                 let label = text_argument(call).map(comparable).filter(|label| !label.is_empty());
                 let label = label.ok_or("hasLabel takes an id or a name in quotes: write hasLabel('Confidential')")?;
+                if is_mistyped_id(&label) {
+                    return Err(format!("hasLabel: {label} is no whole id, which has 8, 4, 4, 4 and 12 hex digits"));
+                }
                 self.field(LABELS_FIELD);
                 *expression = Expr::Ident(test_variable(HAS_LABEL, &label));
                 self.labels.push(label);

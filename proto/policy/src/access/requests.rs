@@ -6,13 +6,15 @@ use std::collections::HashSet;
 use unicode_normalization::UnicodeNormalization;
 
 /// The header field in which Outlook writes a message's labels.
-pub(super) const LABELS_FIELD: &str = "msip_labels";
+pub(crate) const LABELS_FIELD: &str = "msip_labels";
 /// The number of characters from which a tag in square brackets may have a typing error.
 const MIN_MISTYPED_CHARS: usize = 5;
 /// The punctuation that occurs beside a word in a sentence, and so does not set it apart.
 const OF_SENTENCES: &str = ",?'\"&%‘’‚“”„«»‹›";
 /// The characters that join a word to the next one, as in a compound, a host name or a path.
 const JOINERS: &str = "-‐./@";
+/// What people put between a tag and its colon.
+const NOUNS: [&str; 4] = [" mail", " email", " e-mail", " message"];
 
 /// Returns a text without invisible characters, and with the plain forms of full-width letters and brackets.
 fn plain(text: &str) -> String {
@@ -35,6 +37,10 @@ pub(crate) fn has_tag(subject: &str, word: &str) -> bool {
     let parentheses = (subject.find('('), subject.rfind(')'));
     let is_tag = |(at, _): (usize, &str)| {
         let (before, behind) = (&subject[..at], &subject[at + word.len()..]);
+        let behind = NOUNS
+            .iter()
+            .find_map(|noun| behind.strip_prefix(noun).filter(|rest| rest.starts_with(':')))
+            .unwrap_or(behind);
         let (left, right) = (Neighbour::of(before.chars().rev()), Neighbour::of(behind.chars()));
         match (left, right) {
             (Neighbour::SameWord, _) | (_, Neighbour::SameWord) => false,
@@ -89,6 +95,15 @@ fn has_mistyped_tag(subject: &str, word: &str) -> bool {
     enclosed.any(|text| text.len() <= 2 * word.len() && strsim::osa_distance(&text, &word) <= max_errors)
 }
 
+/// Whether a label is nearly a GUID, and so is neither an id nor a name.
+pub(super) fn is_mistyped_id(label: &str) -> bool {
+    let groups = label.trim_matches(['{', '}']).split('-');
+    let is_id = groups
+        .map(|group| group.chars().all(|c| c.is_ascii_hexdigit()).then_some(group.len()))
+        .eq([8, 4, 4, 4, 12].map(Some));
+    !is_id && label.chars().filter(char::is_ascii_hexdigit).count() >= 28 && !label.contains(' ')
+}
+
 /// Whether the value of [`LABELS_FIELD`] has an enabled label with this id or name. It is a list such as
 /// `MSIP_Label_ID_Enabled=True; MSIP_Label_ID_Name=General` (Microsoft Learn, "Microsoft Information Protection SDK -
 /// Metadata").
@@ -132,6 +147,7 @@ mod tests {
             "[secure}",
             "Secure:",
             "secure :",
+            "Secure Email:",
             "Secure -",
             "SECURE!",
             "secure |",
@@ -187,6 +203,8 @@ mod tests {
             "MSIP_Label_AA-1_Name=Highly\r\n Confidential;\r\n MSIP_Label_AA-1_SiteId=cc-3;MSIP_Label_AA-1_Enabled=True; \
              MSIP_Label_bb-2_Enabled=false; MSIP_Label_bb-2_Name=Confidential;",
         );
+        let ids = ["{2096f6a2-d2f7-48be-b329-b73aaa526e5d}", "2096f6a-d2f7-48be-b329-b73aaa526e5d", "confidential"];
+        assert_eq!(ids.map(is_mistyped_id), [false, true, false]);
         let found = ["aa-1", "{aa-1}", "highly confidential", "confidential", "bb-2", "cc-3", "true"];
         assert_eq!(found.map(|label| has_label(&labels, label)), [true, true, true, false, false, false, false]);
     }

@@ -74,6 +74,10 @@ impl Selector {
         self.0.condition().is_some_and(|c| c.content().has_arrival)
     }
 
+    pub(crate) fn has_requests(&self) -> bool {
+        self.0.condition().is_some_and(|c| !c.content().tags.is_empty() || !c.content().labels.is_empty())
+    }
+
     /// Returns the words that `if` looks for with `hasTag`.
     pub(crate) fn tags(&self) -> &[String] {
         self.0.condition().map_or(&[], |c| &c.content().tags)

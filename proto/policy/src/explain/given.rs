@@ -59,6 +59,11 @@ pub trait KeyLookup: fmt::Debug {
     /// `domain` is that of the entry.
     fn has_had_key(&self, domain: &str, address: &str) -> bool;
 
+    /// Whether an administrator is known to have accepted that the keys of a canonical address in the policy are invalid.
+    fn is_lapse_accepted(&self, _address: &str) -> bool {
+        false
+    }
+
     /// Returns the formats in which `document` has a key for an author with these `names`, the most specific first, and
     /// why the S/MIME certificate cannot sign now, if it cannot.
     fn signing(&self, document: &ProtectionDocument, names: &[String]) -> (Formats, Option<String>);

@@ -53,7 +53,8 @@ impl KnownKeys {
             let learning = learning_document(policy, mailbox, owed);
             let mut sources =
                 learning.map(|own| own.name.as_str()).into_iter().chain(looks_up.then_some(LearntKey::PUBLISHED));
-            known.has_had_key = is_listed || sources.any(|source| keys.has_had_key(source, &address));
+            known.has_had_key = (is_listed && !keys.is_lapse_accepted(&address))
+                || sources.any(|source| keys.has_had_key(source, &address));
             let has_learnt = learning.map_or(Some(false), |document| keys.has_learnt(document, &address));
             known.look_further(has_learnt, looks_up, given.has_published_key);
         }

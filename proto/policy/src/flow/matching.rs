@@ -2,7 +2,7 @@
 use super::{Action, FlowRule};
 use crate::{
     CanonicalAddress, Draft, Facts, Findings, ListenerRole, Lookup, PolicySnapshot, RuleBudget,
-    access::{Addresses, Pending, WholeMessage, comparable},
+    access::{Addresses, LABELS_FIELD, Pending, WholeMessage, comparable},
 };
 use sealane_types::{Mailbox, Reply};
 use std::{
@@ -21,7 +21,7 @@ pub struct ReceivedMessage {
     pub size: Option<u64>,
     /// Whether it came encrypted or from the pick-up page, once that is known.
     pub arrived_protected: Option<bool>,
-    returned_subjects: Vec<String>,
+    enclosed: Vec<(&'static str, String)>,
     /// The distinct values of each field, by its name in lower case.
     fields: BTreeMap<String, BTreeSet<String>>,
 }
@@ -38,9 +38,12 @@ impl ReceivedMessage {
         self.add_field(name, &sealane_message::decode_field_text(value));
     }
 
-    /// Records the subject of a message that this one returns. `value` is as that message has it.
-    pub fn add_returned_subject(&mut self, value: &[u8]) {
-        self.returned_subjects.push(comparable(&sealane_message::decode_field_text(value)));
+    /// The fields that `hasTag` and `hasLabel` read, also in the messages inside this one.
+    pub const REQUEST_FIELDS: [&str; 2] = ["subject", LABELS_FIELD];
+
+    /// Records one of the [`Self::REQUEST_FIELDS`] of a message inside this one. `value` is as that message has it.
+    pub fn add_enclosed_field(&mut self, name: &'static str, value: &[u8]) {
+        self.enclosed.push((name, comparable(&sealane_message::decode_field_text(value))));
     }
 
     /// Appends to each recorded subject a further line, which is as the message has it.
@@ -178,7 +181,7 @@ impl Candidate {
     ) -> Result<Option<Match>, Undecided> {
         let rule = &self.rule;
         let combinations = message.combinations(rule.fields(), missing).ok_or(Undecided::RepeatedFields)?;
-        let whole = WholeMessage { size, arrived_protected, returned_subjects: &message.returned_subjects };
+        let whole = WholeMessage { size, arrived_protected, enclosed: &message.enclosed };
         let mut recipients: Option<Vec<u32>> = None;
         for (pending, positions) in &self.groups {
             for fields in &combinations {

@@ -159,10 +159,6 @@ impl Run {
         self.candidates.iter().map(Candidate::rule)
     }
 
-    fn reads_body(&self, rule: &FlowRule) -> bool {
-        rule.reads_arrival() || (rule.reads_tags() && self.may_be_bounce)
-    }
-
     /// Records what conditions read of the whole message.
     fn read_body(&mut self, cx: Context<'_>, whole: &[u8]) {
         let is_answer = cx.envelope.client.pickup.is_some();
@@ -170,15 +166,15 @@ impl Run {
             if self.rules().any(FlowRule::reads_arrival) {
                 self.message.arrived_protected = Some(is_answer || sealane_content::has_encrypted_form(whole));
             }
-            if self.may_be_bounce && self.rules().any(FlowRule::reads_tags) {
-                self.field_bytes += fields::read_returned_subjects(whole, &mut self.message);
+            if self.rules().any(FlowRule::reads_requests) {
+                self.field_bytes += fields::read_enclosed(whole, self.may_be_bounce, &mut self.message);
             }
         });
     }
 
     fn needs(&self) -> Needs {
         let needs = |rule: &FlowRule| {
-            if self.reads_body(rule) || (rule.edits_header() && rule.needs_end()) {
+            if rule.reads_body() || (rule.edits_header() && rule.needs_end()) {
                 Needs::WholeBody
             } else if rule.edits_header() || !rule.fields().is_empty() {
                 Needs::Header
@@ -245,7 +241,7 @@ impl Run {
     }
 
     async fn finish(&mut self, cx: Context<'_>, message: &mut Message<'_>) -> Result<Verdict, Refused> {
-        if self.rules().any(|rule| self.reads_body(rule)) {
+        if self.rules().any(FlowRule::reads_body) {
             self.read_body(cx, &message.staged.as_ref().ok_or_else(Refused::unchecked)?.bytes);
         }
         let results = message.results.sender.as_ref().map(|facts| facts.named());

@@ -26,7 +26,7 @@ pub struct FoundRecords {
     pub shared: u64,
     /// The number of messages whose redactions remove only texts.
     pub mentions: u64,
-    /// The number of queued messages from or to the person.
+    /// The number of queued messages from or to the person, or whose author or subject names them.
     pub queued: u64,
 }
 
@@ -91,7 +91,8 @@ impl FoundRecords {
                 Table::Message => {
                     let m: v1::MessageRecord = decode(table, value.clone())?;
                     let role = role(person, m.envelope.as_ref(), m.entry.as_ref());
-                    self.queued += u64::from(role != Role::Outsider);
+                    let mut texts = m.entry.iter().flat_map(|entry| [&entry.author, &entry.subject]);
+                    self.queued += u64::from(role != Role::Outsider || texts.any(|text| person.is_named_in(text)));
                 }
                 Table::History => {
                     self.read_history(t, &key.slice(..ID_BYTES), rows, person, granularity)?;

@@ -1,6 +1,6 @@
 //! Reads the header fields that conditions name.
 use crate::{accept::Refused, metrics::Refusal};
-use sealane_message::{Fields, Header, Limits};
+use sealane_message::{Field, Fields, Header, Limits};
 use sealane_policy::ReceivedMessage;
 use sealane_runtime::blocking;
 use std::collections::BTreeSet;
@@ -8,9 +8,9 @@ use std::collections::BTreeSet;
 /// The maximum size of all fields of one name, in bytes. More is refused and not cut off, or padding
 /// would hide a text from a rule.
 const MAX_FIELD_BYTES: usize = 64 << 10;
-/// The maximum number of subjects that are read in a bounce, and the bytes that are read of each.
-const MAX_RETURNED_SUBJECTS: usize = 16;
-const MAX_RETURNED_SUBJECT_BYTES: usize = 4 << 10;
+/// The maximum number of fields that are read of other messages inside one, and the bytes that are read of each.
+const MAX_ENCLOSED_FIELDS: usize = 256;
+const MAX_ENCLOSED_FIELD_BYTES: usize = 4 << 10;
 
 /// Records the fields called `names` in `message`, and returns their size in bytes. `staged` begins
 /// with the whole header. One that exceeds the default [`Limits`] is refused, which also bounds the
@@ -36,18 +36,28 @@ pub(super) fn read(staged: &[u8], names: &BTreeSet<&str>, message: &mut Received
     })
 }
 
-/// Records the subjects in a bounce, and returns their size in bytes. Every line is looked at, because some servers
-/// attach the original, and others quote it in their text.
-pub(super) fn read_returned_subjects(bounce: &[u8], message: &mut ReceivedMessage) -> usize {
-    const START: &[u8] = b"subject:";
-    let lines = memchr::memchr_iter(b'\n', bounce).filter_map(|at| bounce.get(at + 1..));
-    let subjects = lines.filter(|rest| rest.get(..START.len()).is_some_and(|name| name.eq_ignore_ascii_case(START)));
-    let mut total = 0;
-    for rest in subjects.take(MAX_RETURNED_SUBJECTS) {
-        let field = Fields::new(rest.get(..MAX_RETURNED_SUBJECT_BYTES).unwrap_or(rest)).next();
-        let value = field.and_then(|field| field.value_if_resembles("Subject")).unwrap_or_default();
-        message.add_returned_subject(value);
-        total += value.len();
+/// Records the fields with which the messages inside `whole` may ask for protection, and returns their size in bytes. In a
+/// bounce every line is looked at too, because some servers quote the original in their text.
+pub(super) fn read_enclosed(whole: &[u8], is_bounce: bool, message: &mut ReceivedMessage) -> usize {
+    let (mut count, mut total) = (0, 0);
+    let mut record = |field: Field<'_>| {
+        for name in ReceivedMessage::REQUEST_FIELDS {
+            if let Some(value) = field.value_if_resembles(name).filter(|_| count < MAX_ENCLOSED_FIELDS) {
+                let value = value.get(..MAX_ENCLOSED_FIELD_BYTES).unwrap_or(value);
+                message.add_enclosed_field(name, value);
+                (count, total) = (count + 1, total + value.len());
+            }
+        }
+    };
+    sealane_content::for_each_attached(whole, &mut |attached| Fields::new(attached).for_each(&mut record));
+    let lines = memchr::memchr_iter(b'\n', whole).take_while(|_| is_bounce).filter_map(|at| whole.get(at + 1..));
+    let is_request = |rest: &&[u8]| {
+        let begins_with =
+            |name: &&str| rest.get(..name.len()).is_some_and(|own| own.eq_ignore_ascii_case(name.as_bytes()));
+        ReceivedMessage::REQUEST_FIELDS.iter().any(begins_with)
+    };
+    for rest in lines.filter(is_request).take(MAX_ENCLOSED_FIELDS) {
+        Fields::new(rest.get(..MAX_ENCLOSED_FIELD_BYTES).unwrap_or(rest)).take(1).for_each(&mut record);
     }
     total
 }

@@ -31,7 +31,7 @@ pub(crate) enum KeysCommand {
     ///
     /// On a terminal, the command asks before it removes a private key. A blocked certificate is
     /// not learnt again, and neither is an older one. The partner then no longer counts as one who has
-    /// had a key. For that, its keys also leave the Protection documents, if none of them is valid.
+    /// had a key, even if the policy still lists an invalid one.
     Remove {
         /// The address of the user or partner.
         address: String,

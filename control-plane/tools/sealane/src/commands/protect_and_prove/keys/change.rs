@@ -12,17 +12,16 @@ use anyhow::{Context, bail, ensure};
 use data_encoding::HEXLOWER;
 use sealane_admin_client::policy;
 use sealane_cluster_admin::{CallError, Cluster};
-use sealane_content::{ImportedKey, Keyring, SigningCertificate};
+use sealane_content::{ImportedKey, SigningCertificate};
 use sealane_policy::{KeyLookup, PolicySnapshot, document_key, smime_keys, user_key_name};
 use sealane_policy_check::PolicyKeys;
-use sealane_types::{DomainName, Mailbox};
+use sealane_types::Mailbox;
 use sealane_wire::v1::{self, document::Kind};
 use serde_json::json;
 use std::{
     collections::BTreeMap,
-    io::{IsTerminal, Write},
+    io::IsTerminal,
     path::{Path, PathBuf},
-    slice,
     time::Duration,
 };
 use tokio::time::{Instant, sleep};
@@ -32,8 +31,6 @@ use tonic::Code;
 const CONFLICT_TIMEOUT: Duration = Duration::from_secs(20);
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 const MIN_FINGERPRINT_DIGITS: usize = 8;
-/// The start of a certificate in PEM, or of armored OpenPGP keys.
-const BEGIN: &str = "-----BEGIN";
 
 /// Reads the beginning of a fingerprint, also as openssl prints it.
 pub(super) fn parse_fingerprint(text: &str) -> Result<String, String> {
@@ -150,40 +147,17 @@ impl Selection {
         HEXLOWER.encode(fingerprint).starts_with(&self.fingerprint)
     }
 
-    /// Takes a partner's selected keys out of `document` if none of its keys there is valid. Returns the number of
-    /// blocks of text that have gone. A block that also has somebody else's key stays.
-    fn remove_lapsed(&self, policy: &PolicySnapshot, document: &mut v1::ProtectionDocument) -> usize {
-        let rule = DomainName::parse(&document.name).ok().and_then(|name| policy.protections().of(&name));
-        let keys = PolicyKeys::at(now_ms() / 1000);
-        if rule.is_none_or(|rule| !keys.recipient(rule.document(), slice::from_ref(&self.address)).chosen.is_empty()) {
-            return 0;
-        }
-        let is_own = |owner: &String| user_key_name(owner).as_ref() == Some(&self.address);
-        let is_selected = |block: &str| {
-            let certificates = SigningCertificate::all(block.as_bytes()).into_iter();
-            let certificates = certificates.map(|own| (own.addresses.iter().any(is_own), own.fingerprint));
-            let keyring = Keyring::read(block.as_bytes()).unwrap_or_default();
-            let all: Vec<_> = certificates.chain(keyring.list().map(|(owner, id, _)| (is_own(&owner), id))).collect();
-            !all.is_empty() && all.iter().all(|(is_own, id)| *is_own && self.has_fingerprint(id))
-        };
-        let mut count = 0;
-        for text in [&mut document.recipients_pem, &mut document.recipient_keys] {
-            let mut blocks = text.split(BEGIN);
-            let start = blocks.next().unwrap_or_default().to_owned();
-            let (gone, kept): (Vec<_>, Vec<_>) =
-                blocks.map(|rest| [BEGIN, rest].concat()).partition(|b| is_selected(b));
-            count += gone.len();
-            *text = if kept.is_empty() && !gone.is_empty() { String::new() } else { start + &kept.concat() };
-        }
-        if document.only_given && document.recipients_pem.is_empty() && document.recipient_keys.is_empty() {
-            document.no_keys = document.pickup || document.learning.is_some();
-            document.only_given = !document.no_keys;
-        }
-        count
+    /// Whether the whole address is selected, and `policy` lists keys of it as a partner, of which none is valid.
+    fn has_only_invalid_keys(&self, policy: &PolicySnapshot) -> bool {
+        let (keys, names) = (PolicyKeys::at(now_ms() / 1000), [self.address.clone()]);
+        let given = Vec::from_iter(policy.protections().iter().map(|rule| keys.recipient(rule.document(), &names)));
+        self.fingerprint.is_empty()
+            && given.iter().any(|own| own.is_listed)
+            && given.iter().all(|own| own.chosen.is_empty())
     }
 
-    /// Returns the change that takes the selected keys out of the policy, and the numbers of users' and partners' keys.
-    fn removal(&self, policy: &PolicySnapshot, documents: Vec<v1::Document>) -> (v1::PolicyApplyRequest, usize, usize) {
+    /// Returns the change that takes the selected keys of users out of `documents`, and their number.
+    fn removal(&self, documents: Vec<v1::Document>) -> (v1::PolicyApplyRequest, usize) {
         let is_selected = |key: &v1::SmimeKey| {
             certificate(key).is_some_and(|own| {
                 self.has_fingerprint(&own.fingerprint)
@@ -191,14 +165,13 @@ impl Selection {
             })
         };
         let mut request = v1::PolicyApplyRequest::default();
-        let (mut count, mut lapsed) = (0, 0);
+        let mut count = 0;
         for mut document in documents {
-            let (before, lapsed_before) = (smime_keys(&document).count(), lapsed);
+            let before = smime_keys(&document).count();
             match &mut document.kind {
                 Some(Kind::UserKey(user)) => user.smime.retain(|key| !is_selected(key)),
                 Some(Kind::Protection(protection)) => {
                     protection.smime_users.retain(|key| !is_selected(key));
-                    lapsed += self.remove_lapsed(policy, protection);
                     protection.relies_on_others |= protection.smime_users.is_empty() && protection.smime.is_none();
                 }
                 _ => continue,
@@ -207,21 +180,18 @@ impl Selection {
             count += before - left;
             if left == 0 && matches!(document.kind, Some(Kind::UserKey(_))) {
                 request.remove.push(document_key(&document));
-            } else if left < before || lapsed > lapsed_before {
+            } else if left < before {
                 request.documents.push(document);
             }
         }
-        (request, count, lapsed)
+        (request, count)
     }
 }
 
 fn confirm(count: usize, address: &str) -> anyhow::Result<()> {
     let keys = if count == 1 { "the private key".to_owned() } else { format!("{count} private keys") };
-    eprint!("Remove {keys} of {address}? The relays can then no longer decrypt mail for it. [yes/no] ");
-    std::io::stderr().flush()?;
-    let mut answer = String::new();
-    std::io::stdin().read_line(&mut answer)?;
-    ensure!(matches!(answer.trim(), "yes" | "y"), "nothing was removed");
+    let question = format!("Remove {keys} of {address}? The relays can then no longer decrypt mail for it.");
+    ensure!(crate::prompt::agrees(&question)?, "nothing was removed");
     Ok(())
 }
 
@@ -233,11 +203,12 @@ pub(super) async fn remove(
 ) -> anyhow::Result<()> {
     let cluster = connection.entries()?;
     let address = &selection.address;
-    let (mut removed, mut lapsed) = (0, 0);
+    let (mut removed, mut has_lapsed) = (0, false);
     let mut is_confirmed = yes || !std::io::stdin().is_terminal();
     let reply = change_policy(&cluster, |current| {
+        has_lapsed = selection.has_only_invalid_keys(&PolicySnapshot::from_wire(&current)?);
         let request;
-        (request, removed, lapsed) = selection.removal(&PolicySnapshot::from_wire(&current)?, current.documents);
+        (request, removed) = selection.removal(current.documents);
         if removed > 0 && !std::mem::replace(&mut is_confirmed, true) {
             confirm(removed, address)?;
         }
@@ -246,26 +217,25 @@ pub(super) async fn remove(
     let revision = reply.await?.revision;
     let mut learnt = cluster.learnt_keys(address).await.map_err(call_error)?;
     learnt.retain(|key| selection.has_fingerprint(&key.fingerprint));
-    if removed + lapsed == 0 && learnt.is_empty() {
+    if removed == 0 && learnt.is_empty() && !has_lapsed {
         bail!(
             "{address} has no such key of a user, and no learnt one: see sealane keys list. \
              Change a domain's key, or a partner's in the policy, with sealane policy edit"
         );
     }
-    for key in &learnt {
-        let request = v1::BlockLearntKeysRequest { address: address.clone(), fingerprint: key.fingerprint.clone() };
+    let of_policy = has_lapsed.then(Default::default);
+    for fingerprint in learnt.iter().map(|key| key.fingerprint.clone()).chain(of_policy) {
+        let request = v1::BlockLearntKeysRequest { address: address.clone(), fingerprint, has_lapsed };
         cluster.block_learnt_keys(&request).await.map_err(call_error)?;
     }
-    let has_had_key = learnt.extract_if(.., |key| !key.is_certificate()).count() > 0;
-    print(output, &json!({ "removed": removed + lapsed, "blocked": learnt.len(), "revision": revision }), || {
+    let has_had_key = learnt.extract_if(.., |key| !key.is_certificate()).count() > 0 || has_lapsed;
+    print(output, &json!({ "removed": removed, "blocked": learnt.len(), "revision": revision }), || {
         let removal = (removed > 0)
             .then(|| format!("Private keys of {address} removed: {removed}. The policy has revision {revision}."));
         let block = (!learnt.is_empty())
             .then(|| format!("The learnt certificate of {address} is blocked. Only a newer one is learnt again."));
-        let invalid = (lapsed > 0)
-            .then(|| format!("Invalid keys of {address} removed: {lapsed}. Remove them from your policy file too."));
         let forgotten = has_had_key.then(|| format!("It no longer counts that {address} has had a key."));
-        removal.into_iter().chain(invalid).chain(block).chain(forgotten).collect::<Vec<_>>().join("\n")
+        removal.into_iter().chain(block).chain(forgotten).collect::<Vec<_>>().join("\n")
     });
     Ok(())
 }

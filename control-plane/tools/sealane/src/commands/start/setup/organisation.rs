@@ -1,18 +1,19 @@
 //! The name, the time zone and the language in which a site's mails and pick-up pages speak.
-use super::{plan::quoted, prompt::ask};
+use super::plan::quoted;
+use crate::prompt::ask;
 use anyhow::anyhow;
 use clap::Args;
 
 #[derive(Args, Debug, Clone, Default)]
 pub(super) struct Organisation {
     /// Your organisation's name, for pick-up pages, their notices and bounces.
-    #[arg(long, value_name = "NAME", conflicts_with_all = ["policy", "restore"])]
+    #[arg(long, value_name = "NAME", conflicts_with_all = ["policy", "restore", "from_postfix"])]
     organisation: Option<String>,
     /// The time zone of the dates in these, such as Europe/Berlin. Default: UTC.
-    #[arg(long, value_name = "ZONE", conflicts_with_all = ["policy", "restore"])]
+    #[arg(long, value_name = "ZONE", conflicts_with_all = ["policy", "restore", "from_postfix"])]
     time_zone: Option<String>,
     /// Their language: en or de. Default: en.
-    #[arg(long, value_name = "LANGUAGE", conflicts_with_all = ["policy", "restore"])]
+    #[arg(long, value_name = "LANGUAGE", conflicts_with_all = ["policy", "restore", "from_postfix"])]
     language: Option<String>,
 }
 
@@ -20,12 +21,16 @@ impl Organisation {
     /// Asks for the name and the time zone, as far as they are missing.
     pub(super) fn complete(&mut self) -> anyhow::Result<()> {
         if self.organisation.is_none() {
-            let check = |name: &str| Self { organisation: Some(name.to_owned()), ..Self::default() }.check();
-            self.organisation = ask("Your organisation's name, as outside recipients know it", check)?;
+            let check = |name: &str| {
+                Self { organisation: Some(name.to_owned()), ..Self::default() }.check().map(|()| name.to_owned())
+            };
+            self.organisation = ask("Your organisation's name, as outside recipients know it:", check)?;
         }
         if self.time_zone.is_none() {
-            let check = |zone: &str| Self { time_zone: Some(zone.to_owned()), ..Self::default() }.check();
-            self.time_zone = ask("Its time zone, such as Europe/Berlin", check)?;
+            let check = |zone: &str| {
+                Self { time_zone: Some(zone.to_owned()), ..Self::default() }.check().map(|()| zone.to_owned())
+            };
+            self.time_zone = ask("Its time zone, such as Europe/Berlin:", check)?;
         }
         Ok(())
     }
