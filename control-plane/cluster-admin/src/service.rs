@@ -196,6 +196,9 @@ fn change(request: &v1::ChangeQueueRequest) -> Result<Change, Status> {
         }
         Action::Unspecified => "action: HOLD, RELEASE, RETRY, RETURN, DELETE, UNPROTECT or EXTEND",
         action if request.recovered && action != Action::Release => "recovered: only with RELEASE",
+        action if request.manual && (action != Action::Release || !request.ids.is_empty()) => {
+            "manual: only with RELEASE, and without ids"
+        }
         Action::Hold if request.reason.trim().is_empty() => "reason: say why it is held",
         action => {
             return Ok(Change {
@@ -205,6 +208,7 @@ fn change(request: &v1::ChangeQueueRequest) -> Result<Change, Status> {
                 destination: destination.to_ascii_lowercase(),
                 submitter: request.submitter.clone(),
                 only_recovered: request.recovered,
+                only_manual: request.manual,
                 extend_for_ms: request.extend_for_ms,
             });
         }

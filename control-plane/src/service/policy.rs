@@ -27,9 +27,19 @@ use sealane_runtime::{
     identity::{Role, WorkloadId},
     world,
 };
-use sealane_state_machine::{policy::STALE_CHECK, queries};
+use sealane_state_machine::{
+    cluster_version,
+    policy::{
+        EXPECTATIONS, STALE_CHECK,
+        files::{self, Drift},
+    },
+    queries,
+};
 use sealane_types::GroupId;
-use sealane_wire::v1::{self, command_reply::Result as Answer, policy_server::Policy as PolicyService};
+use sealane_wire::{
+    gates,
+    v1::{self, command_reply::Result as Answer, policy_server::Policy as PolicyService},
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -80,7 +90,7 @@ impl PolicyService for PolicyRpc {
 
     async fn apply(&self, request: Request<v1::PolicyApplyRequest>) -> Result<Response<v1::PolicyApplyReply>, Status> {
         let actor = actor(&request);
-        let reply = self.change(request.into_inner(), actor, "").await?;
+        let reply = Box::pin(self.change_by_files(request.into_inner(), actor)).await?;
         Ok(Response::new(reply))
     }
 
@@ -168,6 +178,28 @@ impl PolicyRpc {
         })
     }
 
+    /// Applies a change that may come from files, and says how they differ from what the cluster has.
+    async fn change_by_files(
+        &self,
+        mut r: v1::PolicyApplyRequest,
+        actor: String,
+    ) -> Result<v1::PolicyApplyReply, Status> {
+        let meta = self.proposer.groups.meta();
+        let (record, owners) =
+            meta.read(|t| Ok((files::stored(t)?, sealane_state_machine::policy::owners::stored(t)?)))?;
+        let Drift { mut left_over, changed } = Drift::of(&record, &r);
+        let of_operator = BTreeSet::from_iter(owners.owners.iter().flat_map(|owner| &owner.documents));
+        left_over.retain(|key| !of_operator.contains(key));
+        let knows_files = meta.read(cluster_version::reached)? >= gates::POLICY_FILES;
+        if r.prune {
+            // An Expectation is there to stop a change that has lost a part of its file.
+            r.remove.extend(left_over.extract_if(.., |key| !key.starts_with(EXPECTATIONS)));
+        }
+        let reply = self.change(r, actor, "").await?;
+        let undone = reply.created.iter().chain(&reply.updated).filter(|key| changed.contains(*key)).cloned().collect();
+        Ok(v1::PolicyApplyReply { left_over, undone, knows_files, ..reply })
+    }
+
     /// Validates and applies a policy change, or previews it for a dry run.
     async fn change(
         &self,
@@ -243,6 +275,7 @@ impl PolicyRpc {
                         reason: revoked::reason(&r).unwrap_or_else(|| reason.to_owned()),
                     }),
                     revocation,
+                    files: r.files.clone(),
                 });
                 let committed = self.proposer.propose(GroupId::META, op).await?;
                 match committed.reply.result {

@@ -1,4 +1,5 @@
 //! The stored policy: its documents, keyed by kind and name, and its revision number.
+pub mod files;
 mod history;
 pub mod learnt_keys;
 pub mod owners;
@@ -50,7 +51,7 @@ pub(crate) fn document_key(d: &v1::Document) -> Option<String> {
 }
 
 /// The start of the keys of Expectation documents.
-const EXPECTATIONS: &str = "Expectation/";
+pub const EXPECTATIONS: &str = "Expectation/";
 /// The field of the refusal of a change that was checked against another revision than the current one.
 pub const STALE_CHECK: &str = "note.of";
 
@@ -123,6 +124,7 @@ pub(crate) fn apply_policy<T: WriteTables>(
             reply.removed.push(key);
         }
     }
+    files::record(s.tables, o.files, &reply)?;
     let mut changed = !(reply.created.is_empty() && reply.updated.is_empty() && reply.removed.is_empty());
     if let Some(revocation) = o.revocation {
         changed |= revoked_api_keys::change(s, revocation)?;

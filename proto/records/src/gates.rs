@@ -44,3 +44,5 @@ pub const MONITORING: u32 = 19;
 pub const TRIES_ALONE: u32 = 19;
 /// A received TLS report no longer replaces another one of the same organisation and day.
 pub const SEVERAL_TLS_REPORTS: u32 = 19;
+/// Group 0 records which file has brought each document of the policy.
+pub const POLICY_FILES: u32 = 19;

@@ -37,6 +37,14 @@ impl v1::MessageRecord {
         end_ms.max(recipient.extended_until_ms.min(deadline.unwrap_or(u64::MAX)))
     }
 
+    /// Returns the reason for which a rule or a hook has held the message at its acceptance, unless that hold has ended
+    /// for `recipient`. An operator's later hold replaces `hold`, and does not end it.
+    pub fn rule_hold(&self, recipient: &v1::RecipientRecord) -> Option<&str> {
+        let is_released = recipient.decisions.iter().any(|one| one.kind() == v1::decision::Kind::Release);
+        let reason = self.entry.as_ref().map(|entry| entry.hold.as_str());
+        reason.filter(|reason| !reason.is_empty() && !is_released && recipient.attempts == 0)
+    }
+
     /// Marks the recipients that a recovery is about to hold, which are those that nothing else holds.
     pub fn mark_held_by_recovery(&self, recipients: &mut [v1::RecipientRecord]) {
         for r in recipients {

@@ -9,6 +9,7 @@ mod clock_jumps;
 mod content;
 mod dane;
 mod dmarc_reports;
+mod drift;
 mod events;
 pub(crate) mod evidence;
 mod extensions;

@@ -23,6 +23,8 @@ pub struct Change {
     pub submitter: String,
     /// Whether only what a restore or `force-new-cluster` has held is released.
     pub only_recovered: bool,
+    /// Whether only messages are released that nothing but a person has held.
+    pub only_manual: bool,
     /// Whether only messages are selected whose pending recipients in `destination` are all held.
     pub only_held: bool,
     /// How long from now an extension keeps the messages queued, in milliseconds.
@@ -36,6 +38,8 @@ pub struct Selection {
     ids: BTreeMap<Scope, Vec<MessageId>>,
     /// Whether somebody has named each message.
     is_by_ids: bool,
+    /// The number of messages that a rule or a hook has held, and that a release selects or `only_manual` leaves out.
+    pub held_by_rules: usize,
     /// The shards in which nothing could be selected.
     pub gaps: v1::Gaps,
 }
@@ -110,7 +114,12 @@ impl Cluster {
             let mut reader = ShardReader::new(node, shard, &filter, MAX_PAGE_SIZE);
             while let Some(messages) = reader.next_page().await? {
                 for message in messages {
-                    if change.selects(&message) {
+                    if !change.selects(&message) {
+                        continue;
+                    }
+                    let mut held = change.held_recipients(&message);
+                    selection.held_by_rules += usize::from(held.clone().any(|r| r.is_held_by_rule));
+                    if !change.only_manual || held.all(|r| r.is_held_by_person) {
                         let is_partial = has_pending_in_other_domain(&message, &change.destination);
                         selection.add(parse_id("id", &message.id)?, is_partial);
                     }
@@ -180,6 +189,19 @@ impl Change {
             && (!self.only_recovered || m.recipients.iter().any(|r| r.is_held_by_recovery))
             && (!self.only_held || self.is_held(m))
             && applies_to(self.action, m)
+    }
+
+    /// Returns the recipients of a listed message whose holds the change would end.
+    fn held_recipients<'a>(
+        &'a self,
+        m: &'a v1::QueuedMessage,
+    ) -> impl Iterator<Item = &'a v1::QueuedRecipient> + Clone {
+        m.recipients.iter().filter(|r| {
+            self.action == Action::Release
+                && (RecipientState::of(r) == RecipientState::Held || r.is_held_after_attempt)
+                && (self.destination.is_empty() || domain_of(&r.mailbox) == self.destination)
+                && (!self.only_recovered || r.is_held_by_recovery)
+        })
     }
 
     fn is_held(&self, m: &v1::QueuedMessage) -> bool {

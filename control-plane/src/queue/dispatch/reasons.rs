@@ -28,10 +28,11 @@ use std::collections::HashMap;
 const MAX_REASON_BYTES: usize = 250;
 
 /// Describes who put a message on hold, and why.
-fn held_by(m: &v1::MessageRecord) -> String {
-    let by_rule = m.entry.as_ref().is_some_and(|e| e.hold == m.hold);
-    if by_rule && !m.hold.is_empty() {
-        return format!("held by {}", m.hold);
+fn held_by(m: &v1::MessageRecord, r: &v1::RecipientRecord) -> String {
+    match m.rule_hold(r) {
+        Some(reason) if m.hold.is_empty() || m.hold == reason => return format!("held by {reason}"),
+        Some(reason) => return with(format!("held by {reason}, and by an operator"), Some(&m.hold)),
+        None => {}
     }
     if m.is_held_after_relay_deaths() {
         return format!("held because {}", m.hold);
@@ -134,7 +135,7 @@ impl Explainer<'_> {
                 let last = r.last_reply.as_ref().map(format_reply);
                 (Reason::Held, with("held because this bounce cannot be delivered".to_owned(), last.as_deref()))
             }
-            State::Held => (Reason::Held, held_by(&m.record)),
+            State::Held => (Reason::Held, held_by(&m.record, r)),
             State::Leased => (Reason::Delivering, format!("being delivered by {}", r.holder)),
             State::Delivered => (Reason::Finished, "delivered".to_owned()),
             State::Failed | State::Expired => {

@@ -88,6 +88,10 @@ pub(super) fn queued(m: &StoredMessage, why: &mut Explainer<'_>, view: &CallerVi
             // The full text quotes the destination's last reply, which may be to another team.
             why.reason = "paused, because the destination has refused all recent attempts".to_owned();
         }
+        let is_held_by_rule = r.state() == State::Held && m.record.rule_hold(r).is_some();
+        let is_held_after_attempt =
+            r.state() == State::Leased && (!m.record.hold.is_empty() || r.pending_action() == Action::Hold);
+        let is_held = r.state() == State::Held || is_held_after_attempt;
         v1::QueuedRecipient {
             mailbox: given.mailbox.clone(),
             state: state_name(r, now).to_owned(),
@@ -106,8 +110,9 @@ pub(super) fn queued(m: &StoredMessage, why: &mut Explainer<'_>, view: &CallerVi
             owed: envelope.plan.as_ref().and_then(|plan| plan.owed(u32::try_from(n).ok()?)),
             plan: None,
             is_held_by_recovery: r.is_held_by_recovery,
-            is_held_after_attempt: r.state() == State::Leased
-                && (!m.record.hold.is_empty() || r.pending_action() == Action::Hold),
+            is_held_after_attempt,
+            is_held_by_rule,
+            is_held_by_person: is_held && !is_held_by_rule && why.hold_cause == v1::queued_recipient::HoldCause::None,
         }
     });
     v1::QueuedMessage {

@@ -2,6 +2,7 @@
 pub(crate) mod kubernetes;
 pub(crate) mod leaders;
 pub(crate) mod revoked_nodes;
+mod submitters;
 
 use crate::{Connection, commands::operate::node::fetch_nodes, states::NodeState};
 use anyhow::{Context, bail};

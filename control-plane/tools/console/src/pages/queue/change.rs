@@ -141,6 +141,12 @@ pub(super) async fn confirm(visit: Visit, form: Form) -> Result<Response, Status
             let held_individually: BTreeSet<MessageId> = selection.ids().copied().collect();
             selection = Box::pin(visit.cluster.select(&all_mail_for(destination))).await?;
             selection.retain(|id| !held_individually.contains(id));
+        } else if selection.held_by_rules > 0 {
+            // What rules have held is released only once nothing else is held.
+            let manual = Box::pin(visit.cluster.select(&Change { only_manual: true, ..change })).await?;
+            if manual.ids().next().is_some() {
+                selection = manual;
+            }
         }
         order.ids.extend(selection.ids().copied());
         if order.ids.len() > MAX_MESSAGES {

@@ -85,6 +85,7 @@ pub(crate) async fn run(args: &EventsArgs, connection: &Connection, chosen: Opti
         output: chosen.unwrap_or(Output::Json),
         was_connected: false,
     };
+    connection.warn_of_unknown_submitter(&args.submitter).await;
     loop {
         match printer.print(connection).await {
             // A cluster that never answered is more likely a wrong address than an outage.

@@ -57,6 +57,12 @@ pub(crate) enum QueueCommand {
         /// individually, as by a rule or a filter, stay held.
         #[arg(long, requires = "destination", conflicts_with_all = ["ids", "all", "submitter", "recovered"])]
         new: bool,
+        /// Release only what a person has held. What a rule, a hook or the cluster itself has held stays held.
+        #[arg(long, conflicts_with_all = ["ids", "recovered", "new"])]
+        manual: bool,
+        /// Do not ask before releasing mail that rules have held.
+        #[arg(long)]
+        yes: bool,
     },
     /// Retry deferred messages now, without waiting for their next scheduled attempt.
     ///
@@ -149,6 +155,7 @@ pub(crate) async fn run(command: QueueCommand, connection: &Connection, output: 
         new: false,
         confirm_first: false,
         recovered: false,
+        manual: false,
         only_held: false,
         extend_for: Duration::ZERO,
     };
@@ -162,8 +169,8 @@ pub(crate) async fn run(command: QueueCommand, connection: &Connection, output: 
             return content::run(content, part, connection).await;
         }
         QueueCommand::Hold { which, reason, new } => change::Change { reason, new, ..change(Action::Hold, which) },
-        QueueCommand::Release { which, recovered, new } => {
-            change::Change { recovered, new, ..change(Action::Release, which) }
+        QueueCommand::Release { which, recovered, new, manual, yes } => {
+            change::Change { recovered, new, manual, confirm_first: !yes, ..change(Action::Release, which) }
         }
         QueueCommand::Extend { which, time } => change::Change { extend_for: time.0, ..change(Action::Extend, which) },
         QueueCommand::Retry { which } => change(Action::Retry, which),

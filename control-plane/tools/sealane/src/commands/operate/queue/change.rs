@@ -2,10 +2,12 @@
 use super::Selection;
 use crate::{
     Connection, Output,
+    commands::receive_and_send::policy::apply::warn,
     connect::{call_error, report_gaps, with_missing_shards},
     output::print,
+    prompt::{agrees, has_terminal},
 };
-use anyhow::bail;
+use anyhow::{bail, ensure};
 use sealane_admin_client::queue::{self, Interrupted};
 use sealane_cluster_admin as admin;
 use sealane_wire::v1::{self, change_messages_request::Action};
@@ -27,6 +29,8 @@ pub(super) struct Change {
     pub(super) confirm_first: bool,
     /// Whether only what a recovery has held is released.
     pub(super) recovered: bool,
+    /// Whether only what a person has held is released.
+    pub(super) manual: bool,
     /// Whether only held messages are selected.
     pub(super) only_held: bool,
     pub(super) extend_for: Duration,
@@ -37,12 +41,6 @@ impl Change {
         let destination = self.which.destination.clone().unwrap_or_default();
         let destination = queue::destination(&destination);
         let all = self.which.ids.is_empty();
-        // A destination's hold also keeps back the mail that these leave out.
-        let is_narrowed = self.recovered || self.which.submitter.is_some();
-        let mut held = Vec::new();
-        if self.new || (all && !is_narrowed && self.action == Action::Release) {
-            held = self.hold_destination(connection, &destination).await?;
-        }
         let cluster = connection.cluster().await?;
         let change = admin::Change {
             action: self.action,
@@ -50,6 +48,7 @@ impl Change {
             destination: destination.clone(),
             submitter: self.which.submitter.clone().unwrap_or_default(),
             only_recovered: self.recovered,
+            only_manual: self.manual,
             only_held: self.only_held,
             extend_for_ms: u64::try_from(self.extend_for.as_millis()).unwrap_or(u64::MAX),
         };
@@ -62,8 +61,16 @@ impl Change {
             admin::Selection::of_ids(&self.which.ids)?
         };
         report_gaps(Some(&selection.gaps));
-        if self.confirm_first {
+        if self.action == Action::Release {
+            self.point_out_rule_holds(selection.held_by_rules)?;
+        } else if self.confirm_first {
             confirm(self.action, &selection)?;
+        }
+        // A destination's hold also keeps back the mail that these leave out.
+        let is_narrowed = self.recovered || self.which.submitter.is_some();
+        let mut held = Vec::new();
+        if self.new || (all && !is_narrowed && self.action == Action::Release) {
+            held = self.hold_destination(connection, &destination).await?;
         }
         let done = queue::apply(&cluster, &change, &selection).await;
         let done = done.map_err(interrupted)?;
@@ -74,6 +81,10 @@ impl Change {
         });
         let value = with_missing_shards(value, Some(&selection.gaps));
         print(output, &value, || self.format_result(&done, &held, &destination));
+        if !all && self.action != Action::Extend {
+            warn(done.missing.iter().map(|id| format!("{id} is not in the queue: see sealane message show {id}")));
+        }
+        connection.warn_of_unknown_submitter(&change.submitter).await;
         if self.action == Action::Hold && !destination.is_empty() && connection.is_limited() {
             eprintln!(
                 "Mail for {destination} that arrives later is not held. \
@@ -81,6 +92,21 @@ impl Change {
             );
         }
         check_withdrawn(&done)
+    }
+
+    /// Says what a release does with the `count` messages that rules have held, and on a terminal asks first.
+    fn point_out_rule_holds(&self, count: usize) -> anyhow::Result<()> {
+        let messages = if count == 1 { "1 message".to_owned() } else { format!("{count} messages") };
+        if count > 0 && self.manual {
+            warn([format!("this leaves {messages} that rules or hooks have held: sealane queue list --reason held")]);
+        } else if count > 0 {
+            warn([format!(
+                "this includes {messages} that rules or hooks have held. --manual releases only what a person has held"
+            )]);
+            let is_refused = self.confirm_first && has_terminal() && !agrees("Release those too?")?;
+            ensure!(!is_refused, "nothing was released");
+        }
+        Ok(())
     }
 
     /// Sets or releases the hold on a destination, and returns the destinations that changed.
@@ -139,6 +165,7 @@ impl Change {
         }
         let kind = match self.action {
             Action::Release if self.recovered => "recovered and held",
+            Action::Release if self.manual => "only manually held",
             Action::Release => "held",
             _ if self.only_held => "held",
             Action::Retry => "deferred",
@@ -209,6 +236,7 @@ mod tests {
             new: false,
             confirm_first: false,
             recovered: false,
+            manual: false,
             only_held: false,
             extend_for: Duration::ZERO,
         }

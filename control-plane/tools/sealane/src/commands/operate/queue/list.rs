@@ -132,6 +132,7 @@ pub(super) async fn run(args: ListArgs, connection: &Connection, output: Output)
     };
     let filtered = filter != v1::ListQueueRequest::default();
     let cluster = connection.cluster().await?;
+    connection.warn_of_unknown_submitter(&filter.submitter).await;
     // An older node ignores the submitter.
     let is_wanted = |m: &v1::QueuedMessage| [&m.submitter[..], ""].contains(&&filter.submitter[..]);
     let reply = cluster.find_queued(&filter, limit, is_wanted).await?;

@@ -34,9 +34,10 @@ pub(super) async fn run(args: &SummaryArgs, connection: &Connection, output: Out
     if args.watch && !(std::io::stdout().is_terminal() && output == Output::Table) {
         bail!("--watch needs table output on a terminal");
     }
+    let submitter = args.submitter.as_deref().unwrap_or_default();
+    connection.warn_of_unknown_submitter(submitter).await;
     loop {
         let cluster = connection.cluster().await?;
-        let submitter = args.submitter.as_deref().unwrap_or_default();
         let summary = cluster.summarize_queue_of(submitter, args.limit).await?;
         report_unreached(summary.gaps.as_ref().map_or(&[], |gaps| &gaps.unreached));
         if args.watch {

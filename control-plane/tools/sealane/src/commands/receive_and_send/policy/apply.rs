@@ -1,6 +1,11 @@
 //! `policy apply`.
-use super::{current, files::Files, replay, wait};
-use crate::{Connection, Output, connect::call_error};
+use super::{
+    current,
+    files::{Files, origin},
+    replay, wait,
+};
+use crate::{Connection, Output, connect::call_error, prompt};
+use anyhow::ensure;
 use clap::Args;
 use sealane_admin_client::policy::{self, Draft, replay::Replay};
 use sealane_policy::{describe_change, document_key, unknown_submitters};
@@ -22,6 +27,13 @@ pub(crate) struct ApplyArgs {
     /// Remove a document, as Kind/name; may be repeated.
     #[arg(long, value_parser = sealane_policy::parse_key)]
     remove: Vec<String>,
+    /// Also remove the documents that these files once brought and now lack. Expectations, and documents that another file
+    /// or the operator has brought since, stay.
+    #[arg(long)]
+    prune: bool,
+    /// Do not ask before undoing what a command has changed since the file was last applied.
+    #[arg(long)]
+    yes: bool,
     /// Wait until all connected relays use the new policy. After a minute, fail and list those that
     /// do not.
     #[arg(long, conflicts_with = "dry_run")]
@@ -48,8 +60,13 @@ pub(crate) async fn send(
 }
 
 pub(super) async fn run(args: ApplyArgs, connection: &Connection, output: Output) -> anyhow::Result<()> {
-    let drafts = args.files.read()?.into_iter().map(|(name, text)| Draft::parse(&text, &name));
-    let (mut warnings, documents) = match Draft::join(drafts.collect::<Result<_, _>>()?)? {
+    let (mut drafts, mut files) = (Vec::new(), Vec::new());
+    for (name, text) in args.files.read()? {
+        let draft = Draft::parse(&text, &name)?;
+        files.extend(origin(&name, draft.documents()));
+        drafts.push(draft);
+    }
+    let (mut warnings, documents) = match Draft::join(drafts)? {
         Some(draft) => (draft.warnings(), documents(connection, draft).await?),
         None => Default::default(),
     };
@@ -67,14 +84,32 @@ pub(super) async fn run(args: ApplyArgs, connection: &Connection, output: Output
         expected_revision: args.expected_revision,
         dry_run: args.dry_run,
         remove: args.remove.clone(),
+        files,
+        folders: args.files.folders(),
+        prune: args.prune,
         ..Default::default()
     };
+    let asks = !args.dry_run && !args.yes && !request.files.is_empty() && prompt::has_terminal();
+    if asks {
+        let preview = send(connection, v1::PolicyApplyRequest { dry_run: true, ..request.clone() }).await?;
+        warn(undone(&preview));
+        ensure!(preview.undone.is_empty() || prompt::agrees("Apply it all the same?")?, "nothing was applied");
+    }
+    let has_files = !request.files.is_empty();
     let previewed = args.dry_run.then(|| request.clone());
     let reply = send(connection, request).await?;
     warn(warnings);
+    warn(undone(&reply).filter(|_| !asks));
+    warn(reply.left_over.iter().map(|key| left_over(key)));
+    if args.prune && !(has_files && reply.knows_files) {
+        let need = if has_files { "cluster version 19" } else { "a file, and not standard input" };
+        warn([format!("nothing was pruned: that needs {need}")]);
+    }
     let has_changes = [&reply.created, &reply.updated, &reply.removed].iter().any(|keys| !keys.is_empty());
     let replayed = match previewed.filter(|_| has_changes) {
-        Some(request) => replay::run(connection, &request).await,
+        Some(request) => {
+            replay::run(connection, &v1::PolicyApplyRequest { remove: reply.removed.clone(), ..request }).await
+        }
         None => None,
     };
     let missing: Vec<String> = args.remove.into_iter().filter(|k| !reply.removed.contains(k)).collect();
@@ -83,6 +118,23 @@ pub(super) async fn run(args: ApplyArgs, connection: &Connection, output: Output
         wait::until_in_force(connection, reply.revision).await?;
     }
     Ok(())
+}
+
+/// Describes each document in which an apply undoes a later change.
+fn undone(reply: &v1::PolicyApplyReply) -> impl Iterator<Item = String> {
+    reply.undone.iter().map(|key| {
+        let fields = reply.changes.iter().filter(|change| change.document == *key);
+        let fields: String = fields.map(|change| format!("\n  {}", describe_change(change))).collect();
+        format!(
+            "{key} has been changed or removed since this file was last applied, and the file undoes that. \
+             sealane policy history shows by whom{fields}"
+        )
+    })
+}
+
+fn left_over(key: &str) -> String {
+    let option = if key.starts_with("Expectation/") { format!("--remove {key}") } else { "--prune".to_owned() };
+    format!("{key} is no longer in its file, and stays in force. To remove it, add {option}")
 }
 
 /// Prints warnings about a change that the cluster has accepted. A closed standard error must

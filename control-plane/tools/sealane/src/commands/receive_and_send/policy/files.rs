@@ -2,6 +2,9 @@
 use crate::input;
 use anyhow::{Context, ensure};
 use clap::Args;
+use data_encoding::HEXLOWER;
+use sealane_wire::v1;
+use sha2::{Digest, Sha256};
 use std::{fs, path::Path};
 
 /// Maximum size of a policy file, in bytes. It leaves room for the largest policy with comments, or in UTF-16.
@@ -34,6 +37,16 @@ impl Files {
         Ok(all)
     }
 
+    /// Returns the [`identity`] of each folder that is given.
+    pub(super) fn folders(&self) -> Vec<String> {
+        self.file
+            .iter()
+            .chain(&self.paths)
+            .filter(|path| Path::new(path).is_dir())
+            .filter_map(|p| identity(p))
+            .collect()
+    }
+
     /// Names the files as they were given.
     pub(super) fn label(&self) -> String {
         [&self.file[..], &self.paths].concat().join(", ")
@@ -60,6 +73,24 @@ pub(super) fn names(folder: &str) -> anyhow::Result<Vec<String>> {
     ensure!(!names.is_empty(), "{folder}: the folder has no .yaml, .yml or .json file");
     names.sort();
     Ok(names)
+}
+
+/// Returns the name under which the cluster remembers a file: its machine and its real path. Standard input and pipes
+/// have none.
+fn identity(path: &str) -> Option<String> {
+    let is_stream =
+        path == "-" || ["/dev/stdin", "/dev/fd", "/proc"].iter().any(|top| Path::new(path).starts_with(top));
+    let real = fs::canonicalize(path).ok().filter(|real| !is_stream && (real.is_file() || real.is_dir()))?;
+    // Neither is unique alone: machines share default names, and clones share an id. machine-id(5) forbids showing it.
+    let id = Sha256::digest([b"sealane ", fs::read("/etc/machine-id").unwrap_or_default().trim_ascii()].concat());
+    let host = nix::sys::utsname::uname().ok()?;
+    Some(format!("{} {}:{}", HEXLOWER.encode(id.get(..8)?), host.nodename().display(), real.display()))
+}
+
+/// Says that `documents` come from the file at `path`, if it has an [`identity`].
+pub(crate) fn origin(path: &str, documents: &[v1::Document]) -> Option<v1::PolicyFile> {
+    let documents = documents.iter().map(sealane_policy::document_key).collect();
+    Some(v1::PolicyFile { name: identity(path)?, documents, changed: Vec::new() })
 }
 
 /// Reads a file, or standard input for "-".
