@@ -28,6 +28,7 @@ mod engine;
 mod limits;
 mod plan;
 mod prepare;
+pub(crate) mod probe;
 mod queue_control;
 mod report;
 mod routes;

@@ -30,17 +30,23 @@ struct Arguments {
     /// Deliver one notice from standard input without the cluster, and start nothing. `sealane notices run` uses it.
     #[arg(long, conflicts_with = "check")]
     deliver_notice: bool,
+    /// Probe the route on standard input, and start nothing. `sealane setup` uses it.
+    #[arg(long, conflicts_with_all = ["check", "deliver_notice"])]
+    probe_route: bool,
 }
 
 fn main() -> ExitCode {
     sealane_runtime::panics::abort_unless_contained();
-    let Arguments { config, name, check, deliver_notice } = Arguments::parse();
+    let Arguments { config, name, check, deliver_notice, probe_route } = Arguments::parse();
     let rename = |c: &mut RelayNodeConfig| c.rename(name);
     if check {
         return sealane_runtime::process::check("relay-node", &config, rename, check_files);
     }
     if deliver_notice {
         return sealane_runtime::process::run("relay-node", &config, rename, |_| Ok(()), node::deliver_notice);
+    }
+    if probe_route {
+        return sealane_runtime::process::run("relay-node", &config, rename, |_| Ok(()), node::probe_route);
     }
     sealane_runtime::process::run("relay-node", &config, rename, check_files, node::run)
 }

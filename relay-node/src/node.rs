@@ -3,13 +3,13 @@ mod certificates;
 mod cluster;
 mod files;
 mod listeners;
-mod notice;
 mod readiness;
 mod services;
+mod standalone;
 mod tasks;
 
 pub use files::check_files;
-pub use notice::deliver_notice;
+pub use standalone::{deliver_notice, probe_route};
 
 use crate::{
     config::RelayNodeConfig,

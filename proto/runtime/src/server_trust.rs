@@ -179,9 +179,14 @@ pub fn root_name(chain: &[CertificateDer<'_>]) -> String {
 /// Returns whether the public key of a certificate has one of the SHA-256 digests in `pins`, or `None`
 /// if the certificate is malformed.
 pub fn is_pinned(own: &CertificateDer<'_>, pins: &[impl AsRef<[u8]>]) -> Option<bool> {
-    let (_, parsed) = X509Certificate::from_der(own).ok()?;
-    let digest = Sha256::digest(parsed.tbs_certificate.subject_pki.raw);
-    Some(pins.iter().any(|pin| *pin.as_ref() == digest[..]))
+    let digest = pin_of(own)?;
+    Some(pins.iter().any(|pin| *pin.as_ref() == digest))
+}
+
+/// Returns the SHA-256 of a certificate's public key, unless the certificate is malformed.
+pub fn pin_of(certificate: &CertificateDer<'_>) -> Option<[u8; 32]> {
+    let (_, parsed) = X509Certificate::from_der(certificate).ok()?;
+    Some(Sha256::digest(parsed.tbs_certificate.subject_pki.raw).into())
 }
 
 /// What a TLS client requires of its server's certificate during the handshake.
