@@ -90,6 +90,8 @@ pub async fn check(
         fail("DNS", e, help)
     };
     let deadline = Instant::now() + DEADLINE;
+    let policy = policy.map(|policy| without_machine_names(policy, hosts));
+    let policy = policy.as_ref();
     let domains = policy.map(served).unwrap_or_default();
     let names: Vec<String> = domains.iter().map(|domain| domain.name.clone()).collect();
     let own = Vec::from_iter(hostname.map(|name| host(&resolver, name).boxed()));
@@ -118,6 +120,19 @@ pub async fn check(
     }
     all.extend(others);
     all
+}
+
+/// Returns `policy` without the Domains that only keep the aliases of a relay's machine, such as root's, below a served
+/// domain. Nobody sends from them, and their mail finds the relay without an MX record (RFC 5321 section 5.1).
+pub(super) fn without_machine_names(policy: &v1::PolicySet, hosts: &[sealane_dns_records::Host]) -> v1::PolicySet {
+    let names = Vec::from_iter(served(policy).into_iter().map(|domain| format!(".{}", domain.name)));
+    let is_machine = |document: &&v1::Document| {
+        matches!(&document.kind, Some(Kind::Domain(d)) if hosts.iter().any(|host| host.name == d.name)
+            && names.iter().any(|parent| d.name.ends_with(parent))
+            && has_only_aliases(d, &policy.documents))
+    };
+    let documents = policy.documents.iter().filter(|document| !is_machine(document)).cloned().collect();
+    v1::PolicySet { revision: policy.revision, documents }
 }
 
 /// Returns the domains that the policy serves, noting whether each has a route. An alias domain needs

@@ -65,7 +65,7 @@ pub async fn check(
             return vec![not_checked(e.to_string(), "use the cluster's version of sealane")];
         }
     };
-    let names = sending_domains(policy);
+    let names = sending_domains(&super::dns::without_machine_names(policy, hosts));
     let sources = Sources::new(&policy.documents, hosts, relays);
     let domains = names.iter().take(MAX_DOMAINS).map(|name| SendingDomain {
         name,

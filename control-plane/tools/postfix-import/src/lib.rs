@@ -26,11 +26,13 @@ mod names;
 mod networks;
 mod prefix_map;
 mod report;
+mod takeover;
 mod translate;
 mod yaml;
 
 pub use mail_log::{LOG_FILE, MailLog};
 pub use report::{Finding, Outcome, TRANSLATABLE};
+pub use takeover::Takeover;
 
 /// A function that returns the contents of a file as Postfix names it, or why it cannot be read.
 pub type ReadFile<'a> = dyn Fn(&str) -> Result<Vec<u8>, String> + 'a;
@@ -57,6 +59,8 @@ pub struct Import {
     pub unserved_domains: Vec<String>,
     /// What has to be done before the switch, although the translation is complete.
     pub steps: Vec<String>,
+    /// The same policy and configuration, for `sealane setup` to adapt.
+    pub takeover: Takeover,
 }
 
 /// Why a configuration cannot be imported.
@@ -89,7 +93,8 @@ pub fn import(
     log: Option<&MailLog>,
 ) -> Result<Import, ImportError> {
     let postfix = config::Postfix::load(directory, read)?;
-    let (policy, relay_configuration) = translate::translate(&postfix, passwords);
+    let (file, relay) = translate::translate(&postfix, passwords);
+    let (policy, relay_configuration) = (file.documents_text() + &file.drafts_text(), relay.to_yaml());
     let unserved_domains = postfix.report.unserved_domains();
     let steps = postfix.report.steps();
     let tls = mail_log::TlsSettings::read(postfix.main());
@@ -101,7 +106,7 @@ pub fn import(
         let snapshot = sealane_policy::PolicySnapshot::new(1, documents).map_err(|e| invalid(&e))?;
         findings.extend(log.findings(&tls, &snapshot));
     }
-    Ok(Import { policy, relay_configuration, findings, unserved_domains, steps })
+    Ok(Import { policy, relay_configuration, findings, unserved_domains, steps, takeover: Takeover::new(file, relay) })
 }
 
 #[cfg(test)]

@@ -11,13 +11,17 @@ mod routing;
 mod site;
 mod sockets;
 
-use crate::{Passwords, config::Postfix, yaml::PolicyFile};
+use crate::{
+    Passwords,
+    config::Postfix,
+    yaml::{Fields, PolicyFile},
+};
 use listeners::Listeners;
 use routing::{Domains, Router};
 use site::Site;
 
 /// Returns the policy and the relay configuration.
-pub(crate) fn translate(postfix: &Postfix<'_>, passwords: Passwords) -> (String, String) {
+pub(crate) fn translate(postfix: &Postfix<'_>, passwords: Passwords) -> (PolicyFile, Fields) {
     let main = postfix.main();
     let site = Site::read(main);
     let listeners = Listeners::find(main);
@@ -34,5 +38,5 @@ pub(crate) fn translate(postfix: &Postfix<'_>, passwords: Passwords) -> (String,
 
     router.report_unused();
     remaining::report(main, &listeners, &router);
-    (policy.into_text(), relay_configuration.to_yaml())
+    (policy, relay_configuration)
 }

@@ -42,6 +42,36 @@ impl Fields {
         self
     }
 
+    pub(crate) fn get(&self, name: &str) -> Option<&Value> {
+        self.0.iter().find_map(|(field, value)| (field == name).then_some(value))
+    }
+
+    pub(crate) fn get_mut(&mut self, name: &str) -> Option<&mut Value> {
+        self.0.iter_mut().find_map(|(field, value)| (field == name).then_some(value))
+    }
+
+    /// Returns the value of a field if that is text, and otherwise an empty text.
+    pub(crate) fn text(&self, name: &str) -> &str {
+        match self.get(name) {
+            Some(Value::Text(text)) => text,
+            _ => "",
+        }
+    }
+
+    /// Replaces a field, or adds it at the end.
+    pub(crate) fn set(&mut self, name: &str, value: impl Into<Value>) {
+        match self.get_mut(name) {
+            Some(present) => *present = value.into(),
+            None => self.0.push((name.to_owned(), value.into())),
+        }
+    }
+
+    /// Calls `visit` for this map, and for each one inside it.
+    pub(crate) fn for_each_map(&mut self, visit: &mut impl FnMut(&mut Self)) {
+        visit(self);
+        self.0.iter_mut().for_each(|(_, value)| value.for_each_map(visit));
+    }
+
     /// Returns `None` if there are no fields.
     pub(crate) fn non_empty(self) -> Option<Self> {
         (!self.0.is_empty()).then_some(self)
@@ -89,6 +119,14 @@ impl Fields {
 impl Value {
     pub(crate) fn list(items: impl IntoIterator<Item = impl Into<Self>>) -> Self {
         Self::List(items.into_iter().map(Into::into).collect())
+    }
+
+    fn for_each_map(&mut self, visit: &mut impl FnMut(&mut Fields)) {
+        match self {
+            Self::Map(fields) => fields.for_each_map(visit),
+            Self::List(items) => items.iter_mut().for_each(|item| item.for_each_map(visit)),
+            Self::Text(_) | Self::Number(_) | Self::Flag(_) => {}
+        }
     }
 
     /// Whether this is a map with such a field, or a list with such a map.
@@ -192,15 +230,15 @@ impl From<Fields> for Value {
 }
 
 /// A policy file under construction.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct PolicyFile {
-    documents: Vec<String>,
+    pub(crate) documents: Vec<Fields>,
     drafts: Vec<String>,
 }
 
 impl PolicyFile {
     pub(crate) fn add(&mut self, document: &Fields) {
-        self.documents.push(document.to_yaml());
+        self.documents.push(document.clone());
     }
 
     /// Adds a document as a comment, which the user has to complete or review.
@@ -210,7 +248,11 @@ impl PolicyFile {
         self.drafts.push(format!("\n## {advice}\n# ---\n{lines}"));
     }
 
-    pub(crate) fn into_text(self) -> String {
-        self.documents.join("---\n") + &self.drafts.concat()
+    pub(crate) fn documents_text(&self) -> String {
+        self.documents.iter().map(Fields::to_yaml).collect::<Vec<_>>().join("---\n")
+    }
+
+    pub(crate) fn drafts_text(&self) -> String {
+        self.drafts.concat()
     }
 }

@@ -3,7 +3,7 @@
 //! The checks of this machine are here. Those of the cluster and of DNS are in `sealane-doctor`.
 mod address;
 mod certificates;
-pub(super) mod configuration;
+pub(crate) mod configuration;
 mod hooks;
 mod pickup;
 pub(crate) mod processes;
@@ -27,7 +27,10 @@ use sealane_doctor::{
     check_relay_health, check_senders, fail, local, lost_volume_key, no_cluster, ok, runbook, under, warn,
 };
 use sealane_wire::v1;
-use std::{net::SocketAddr, path::PathBuf};
+use std::{net::SocketAddr, path::PathBuf, time::Duration};
+
+/// How long the checks may keep `setup` from ending, as they would without a name server.
+const AFTER_SETUP_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Args, Debug)]
 pub(crate) struct DoctorArgs {
@@ -79,6 +82,18 @@ pub(crate) async fn run(args: &DoctorArgs, connection: &Connection, output: Outp
         None => drop(Box::pin(examine(&args.checks, connection, &mut all)).await),
     }
     all.finish(if args.strict { Severity::Warn } else { Severity::Fail })
+}
+
+/// Checks the machine that `setup` has just started. Returns the findings as JSON, and those that need attention as text.
+pub(crate) async fn after_setup(connection: &Connection) -> (serde_json::Value, String) {
+    let (control_plane, relay_node) = (setup::CONFIG.into(), setup::RELAY_CONFIG.into());
+    let args = CheckArgs { no_dns: false, name_server: None, control_plane, relay_node };
+    let mut all = Report::new(Output::Json);
+    let examining = Box::pin(examine(&args, connection, &mut all));
+    if tokio::time::timeout(AFTER_SETUP_TIMEOUT, examining).await.is_err() {
+        all.extend([advise("doctor", "not all checks have ended in time", "sealane doctor")]);
+    }
+    all.summary()
 }
 
 /// Runs all checks, and adds their findings to `all`.
@@ -174,6 +189,14 @@ pub(super) async fn examine(args: &CheckArgs, connection: &Connection, all: &mut
     if args.relay_node.as_os_str() == setup::RELAY_CONFIG && relay.is_some() && !setup::automation::is_on() {
         let text = "this machine does not renew its identities, so mail stops when they expire";
         all.extend([advise("renewal", text, "sealane automate")]);
+    }
+    if let Some(policy) = policy.filter(|_| args.relay_node.as_os_str() == setup::RELAY_CONFIG) {
+        let file = std::fs::read_to_string(setup::POLICY).unwrap_or_default();
+        all.extend(setup::probe::still_warned_of(&file, &policy.documents).iter().map(|weakness| {
+            let help =
+                format!("{}\nIf it is meant, delete the warning at the top of {}", weakness.remedy(), setup::POLICY);
+            advise("policy", weakness.text(), help)
+        }));
     }
     Examination { notices: report.notices, is_complete: report.is_complete }
 }

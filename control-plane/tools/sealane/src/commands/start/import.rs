@@ -2,11 +2,13 @@
 mod files;
 mod report;
 
+pub(super) use report::obstacles;
+
 use crate::{Output, output::now_ms};
 use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
 use files::PostfixFiles;
-use sealane_postfix_import::{Finding, MailLog, Outcome, Passwords};
+use sealane_postfix_import::{Finding, Import, MailLog, Outcome, Passwords};
 use std::{
     fs::File,
     io::{BufRead, BufReader, Read, Write},
@@ -52,9 +54,7 @@ pub(crate) struct PostfixArgs {
 /// Prints YAML unless JSON was requested, even into a pipe, so that the output can be applied.
 pub(crate) fn run(command: ImportCommand, requested_output: Option<Output>) -> anyhow::Result<()> {
     let ImportCommand::Postfix(args) = command;
-    let files = PostfixFiles::new(&args.dir, args.root)?;
     let passwords = if args.with_passwords { Passwords::Include } else { Passwords::Omit };
-    let read = |path: &str| files.read(path);
     let mut log = None;
     let mut logs_read = Vec::new();
     for path in &args.log {
@@ -63,8 +63,7 @@ pub(crate) fn run(command: ImportCommand, requested_output: Option<Output>) -> a
         log.end_file(&path.display().to_string(), read.as_ref().err().map(ToString::to_string));
         logs_read.push(read.with_context(|| format!("--log {}", path.display())));
     }
-    let mut import = sealane_postfix_import::import(&files.directory(), &read, passwords, log.as_ref())?;
-    import.findings.extend(lint(&import.policy)?);
+    let import = postfix(&args.dir, args.root, passwords, log.as_ref())?;
     if requested_output == Some(Output::Json) {
         say!("{}", report::json(&import));
     } else {
@@ -72,6 +71,19 @@ pub(crate) fn run(command: ImportCommand, requested_output: Option<Output>) -> a
         std::io::stderr().write_all(report::text(&import).as_bytes())?;
     }
     crate::input::all(logs_read).map(drop)
+}
+
+/// Translates the configuration in `folder`, whose absolute paths are below `root`.
+pub(super) fn postfix(
+    folder: &Path,
+    root: Option<PathBuf>,
+    passwords: Passwords,
+    log: Option<&MailLog>,
+) -> anyhow::Result<Import> {
+    let files = PostfixFiles::new(folder, root)?;
+    let mut import = sealane_postfix_import::import(&files.directory(), &|path| files.read(path), passwords, log)?;
+    import.findings.extend(lint(&import.policy)?);
+    Ok(import)
 }
 
 fn read_log(path: &Path, log: &mut MailLog) -> anyhow::Result<()> {

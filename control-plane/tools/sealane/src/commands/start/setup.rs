@@ -3,8 +3,12 @@
 mod acme;
 pub(crate) mod automation;
 mod backups;
+mod comments;
 mod config_edit;
+mod dovecot;
 mod files;
+mod first_policy;
+mod gateway;
 pub(crate) mod invite;
 pub(crate) mod join;
 pub(crate) mod machine;
@@ -13,7 +17,8 @@ pub(crate) mod notices;
 mod organisation;
 mod own_cluster;
 mod plan;
-mod prompt;
+mod postfix;
+pub(crate) mod probe;
 mod providers;
 mod restore;
 mod sendmail;
@@ -24,30 +29,35 @@ mod tenant;
 mod volume_key;
 
 pub(crate) use machine::{is_public, public_addresses};
-pub(crate) use plan::{CA, CONFIG, CONTEXTS, PKI, RELAY_CONFIG, public_subject};
+pub(crate) use plan::{CA, CONFIG, CONTEXTS, PKI, POLICY, RELAY_CONFIG, public_subject};
 
 use crate::{
     Connection, Output, UsageError,
     commands::{
-        operate::backup::saved_machine,
+        operate::{backup::saved_machine, doctor},
         protect_and_prove::pki::{CertificateAndKey, Subject},
+        receive_and_send::policy::{apply::warn, current},
     },
     local_config,
     output::print,
-    x509,
+    prompt, x509,
 };
 use anyhow::{Context, ensure};
 use clap::Args;
-use files::{FileOutcome, FileSet, Files, Owner};
+use files::{FileOutcome, FileSet, Files, Owner, Target};
+use first_policy::FirstPolicy;
+use futures_util::future::select_all;
 use own_cluster::PolicyFile;
-use plan::{FirstPolicy, Machine, POLICY};
+use plan::{Listeners, Machine};
+use postfix::{Postfix, StoppedPostfix};
+use probe::Probes;
 use rand::Rng;
 use restore::SavedMachine;
 use rustls::{client::verify_server_name, server::ParsedCertificate};
-use sealane_config::relay::RelayNodeConfig;
+use sealane_config::{control::ControlPlaneConfig, relay::RelayNodeConfig};
 use sealane_dns_records::{Purpose, Record};
 use sealane_runtime::{identity::Role, pem::PemFile, server_trust::server_name};
-use sealane_types::DomainName;
+use sealane_types::{DomainName, Mailbox};
 use sealane_wire::v1;
 use shared_settings::{Fields, SharedSettings};
 use std::{
@@ -57,6 +67,7 @@ use std::{
 };
 use summary::SetupSummary;
 use tenant::Tenant;
+use tokio::signal::unix::{SignalKind, signal};
 
 /// Timeout for a newly started process to answer on its readiness port.
 const START_TIMEOUT: Duration = Duration::from_secs(10);
@@ -66,18 +77,38 @@ const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(120);
 const RELAY_READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Length of a generated alphanumeric password, which gives more than 130 bits of entropy.
 const PASSWORD_LEN: usize = 26;
+/// Where rspamd's normal worker listens by default.
+const RSPAMD_URL: &str = "http://127.0.0.1:11333/checkv2";
 
 #[derive(Args, Debug)]
 pub(crate) struct SetupArgs {
     /// The name of this mail server, as in its MX record.
-    #[arg(long, value_name = "NAME", required_unless_present = "restore")]
+    #[arg(long, value_name = "NAME", required_unless_present_any = ["restore", "from_postfix", "gateway"])]
     hostname: Option<String>,
     /// A domain to relay mail for; may be given several times.
-    #[arg(long, value_name = "DOMAIN", required_unless_present = "restore")]
+    #[arg(long, value_name = "DOMAIN", required_unless_present_any = ["restore", "from_postfix", "gateway"])]
     domain: Vec<String>,
-    /// Your mailbox server, which receives the mail for your domains: host or host:port.
+    /// Your mailbox server, which receives the mail for your domains: host, host:port, or the path of an LMTP socket. It
+    /// is tried, and then asked for each recipient and held to its certificate if that works.
     #[arg(long, value_name = "HOST")]
     route: Option<String>,
+    /// Take the place of this machine's Postfix, with its domains, aliases, rules, smart host, DKIM keys, Dovecot and
+    /// rspamd. It shows what it would do, and on a terminal asks. If anything fails, Postfix runs again.
+    #[arg(long, conflicts_with_all = ["route", "submitter", "policy", "restore", "provider", "msmtp"])]
+    from_postfix: bool,
+    /// With --from-postfix: let the clients in `mynetworks` go on sending without a login.
+    #[arg(long, requires = "from_postfix")]
+    mynetworks: bool,
+    /// Deliver to this machine's Dovecot unless --route is given, and let its users log in. This writes a file into
+    /// /etc/dovecot/conf.d.
+    #[arg(long, conflicts_with_all = ["policy", "restore", "provider", "from_postfix"])]
+    dovecot: bool,
+    /// Have rspamd scan incoming mail, which is deferred while it is down. Default: that of this machine.
+    #[arg(long, value_name = "URL", num_args = 0..=1, default_missing_value = RSPAMD_URL, conflicts_with = "restore")]
+    rspamd: Option<String>,
+    /// Keep the records for proofs of delivery for this time, such as 400d. Default: 7d.
+    #[arg(long, value_name = "TIME", conflicts_with = "restore", value_parser = time_span)]
+    keep_proofs: Option<String>,
     /// The first user or application that may send outgoing mail. Its password is generated.
     #[arg(long, value_name = "NAME", default_value = "app")]
     submitter: String,
@@ -100,6 +131,9 @@ pub(crate) struct SetupArgs {
     /// certificate.
     #[arg(long, value_name = "FILE")]
     certificate: Option<PathBuf>,
+    /// The key of a certificate that setup has found itself.
+    #[arg(skip)]
+    certificate_key: Option<PathBuf>,
     #[command(flatten)]
     acme: acme::AcmeArgs,
     #[command(flatten)]
@@ -209,6 +243,11 @@ impl InstallTarget {
     }
 }
 
+/// Checks a length of time, and returns it as it was written.
+fn time_span(text: &str) -> Result<String, String> {
+    text.parse::<sealane_yaml::ConfigSpan>().map(|_| text.to_owned())
+}
+
 fn checked_address(given: Option<IpAddr>) -> IpAddr {
     let mut found = machine::addresses().into_iter();
     given.or_else(|| found.next()).unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST))
@@ -274,6 +313,7 @@ fn first_policy(args: &SetupArgs, machine: &Machine, domains: Vec<String>, tenan
         tenant,
         letters: args.organisation.field(),
         submitter: args.submitter.clone(),
+        has_dovecot: args.dovecot,
         mta_sts_mx: machine.acme.as_ref().map(|_| machine.hostname.clone()),
         certified_name: Some(machine.hostname.clone())
             .filter(|name| args.certificate.as_deref().is_none_or(|file| is_valid_for(file, name))),
@@ -287,6 +327,16 @@ fn is_valid_for(certificate: &Path, host: &str) -> bool {
     ParsedCertificate::try_from(&own).is_ok_and(|own| verify_server_name(&own, &name).is_ok())
 }
 
+/// Returns the file of the first policy. Its routes are probed when it is written, which is after the relay's configuration.
+fn policy_file(policy: FirstPolicy, postfix: Option<Postfix>, may_probe: bool) -> FileSet {
+    FileSet::secret(vec![Target::secret(POLICY, Owner::Root)], move || {
+        let password = random_text(PASSWORD_LEN);
+        let write =
+            |probes: &Probes| postfix.as_ref().map_or_else(|| policy.text(&password, probes), |p| p.policy(probes));
+        Ok(vec![probe::safe_policy(write, may_probe)])
+    })
+}
+
 /// Returns all files for the machine that bootstraps a new cluster.
 fn bootstrap_files(
     args: &SetupArgs,
@@ -295,6 +345,7 @@ fn bootstrap_files(
     machine: &Machine,
     policy: &FirstPolicy,
     own_policy: Option<&PolicyFile>,
+    postfix: Option<&Postfix>,
 ) -> anyhow::Result<Vec<FileSet>> {
     let issued = |stem: String, owner, subject: Subject| plan::issued(&site.root, &stem, owner, subject);
     let control = machine.control_name();
@@ -307,7 +358,7 @@ fn bootstrap_files(
     parts.push(issued(format!("/etc/sealane/{relay}"), Owner::Relay, subject));
     parts.extend(match (&args.certificate, &machine.acme) {
         (Some(certificate), _) => {
-            let pair = public_pair(certificate, key, &machine.hostname)?;
+            let pair = public_pair(certificate, args.certificate_key.as_deref().or(key), &machine.hostname)?;
             Some(plan::given(plan::PUBLIC, Owner::Relay, &pair).replacing())
         }
         (None, Some(acme)) => acme.ca_file(),
@@ -316,15 +367,15 @@ fn bootstrap_files(
     parts.extend(machine.encrypts.then(|| volume_key::part(&site.root)));
     parts.extend(machine.configurations());
     if !args.restore.is_given() {
-        let first = || policy.clone().part(random_text(PASSWORD_LEN));
-        parts.extend(args.policy.is_none().then(first));
+        parts.extend(args.policy.is_none().then(|| policy_file(policy.clone(), postfix.cloned(), site.acts())));
         parts.push(providers::file());
     }
     parts.push(plan::context(machine));
     parts.extend(site.system_parts(machine, args.programs.as_deref())?);
     if args.sendmail {
-        let documents = own_policy.map_or(&[][..], |file| &file.documents);
-        parts.extend(sendmail::files(&site.root, machine, &policy.domains, documents));
+        let imported = postfix.map(|postfix| first_policy::documents(&postfix.policy(&Probes::default())));
+        let documents = own_policy.map(|file| file.documents.clone()).or(imported).unwrap_or_default();
+        parts.extend(sendmail::files(&site.root, machine, &policy.domains, &documents));
     }
     if args.msmtp {
         parts.extend(msmtp::files(&machine.hostname, &policy.domains));
@@ -367,13 +418,102 @@ enum Stage {
     Running,
 }
 
+/// Asks for what a gateway, or a site that replaces Postfix, should not go without.
+fn ask_for_missing(args: &mut SetupArgs) -> anyhow::Result<()> {
+    if args.hostname.is_none() {
+        args.hostname = prompt::ask("This server's name, such as mx.example.org:", |name| full_name("the name", name))?;
+    }
+    if args.domain.is_empty() {
+        args.domain.extend(prompt::ask("Your mail domain:", |name| full_name("the domain", name))?);
+    }
+    if !args.from_postfix {
+        args.organisation.complete()?;
+    }
+    if args.notify.is_empty() {
+        let address = |text: &str| Ok(Mailbox::parse(text).context("that is no address")?.to_string());
+        let outside = prompt::ask("An outside address that is told when mail stops (Enter for none):", address)?;
+        let postmaster = args.domain.first().filter(|_| outside.is_some()).map(|domain| format!("postmaster@{domain}"));
+        args.notify.extend(postmaster.into_iter().chain(outside));
+    }
+    args.backup.complete()
+}
+
 pub(crate) async fn run(mut args: SetupArgs, connection: &Connection, output: Output) -> anyhow::Result<()> {
     let site = InstallTarget::new(args.root.as_deref(), args.dry_run)?;
+    let may_ask = !args.yes && !site.dry_run && prompt::has_terminal();
+    let is_new = !Files::below(&site.root)?.exists(POLICY);
+    for domain in &mut args.domain {
+        *domain = full_name("--domain", domain)?;
+    }
+    let has_switched = args.from_postfix && site.is_live && services::relay_answers().await;
+    ensure!(
+        !args.from_postfix || is_new || has_switched || !site.is_live,
+        "nothing was changed: {POLICY} is from an earlier switch, and Postfix's settings may have changed since. To \
+         import them again, move it and {RELAY_CONFIG} away, and run this command again"
+    );
+    let postfix = args.from_postfix.then(|| Postfix::examine(&mut args, &site, may_ask && is_new)).transpose()?;
+    if may_ask && is_new && (args.from_postfix || args.tenant.gateway.gateway) {
+        ask_for_missing(&mut args)?;
+    }
+    if args.tenant.gateway.gateway && (args.hostname.is_none() || args.domain.is_empty()) {
+        return Err(UsageError("--gateway needs --hostname and --domain".to_owned()).into());
+    }
+    let Some(postfix) = postfix else {
+        return Box::pin(install(args, &site, None, connection, output)).await;
+    };
+    if !is_new {
+        warn([format!("this machine has switched already, so nothing is imported: change {POLICY} instead")]);
+        return Box::pin(install(args, &site, Some(&postfix), connection, output)).await;
+    }
+    eprintln!("{}", postfix.plan());
+    ensure!(!may_ask || prompt::agrees("Switch now?")?, "nothing was changed");
+    // Ending the installation drops the guard that starts Postfix again.
+    let mut signals = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()].map(signal);
+    let interrupted = select_all(signals.iter_mut().flatten().map(|signal| Box::pin(signal.recv())));
+    tokio::select! {
+        biased;
+        _ = interrupted => anyhow::bail!("interrupted"),
+        done = Box::pin(install(args, &site, Some(&postfix), connection, output)) => done,
+    }
+}
+
+/// Enters the settings that the options add to the configurations of `machine`, and checks them.
+fn add_settings(machine: &mut Machine, args: &SetupArgs, postfix: Option<&Postfix>) -> anyhow::Result<()> {
+    if let Some(postfix) = postfix {
+        (machine.listeners, machine.shared.relay_node) = postfix.relay_settings()?;
+    }
+    let mut name = RELAY_CONFIG.to_owned();
+    if let Some(file) = &args.relay_settings {
+        machine.shared.relay_node.extend(Fields::read(file)?);
+        name += &format!(" with the fields of {}", file.display());
+    }
+    if let Some(url) = &args.rspamd {
+        machine.shared.relay_node.add_rspamd(url)?;
+    }
+    if postfix.is_some() || args.relay_settings.is_some() || args.rspamd.is_some() {
+        sealane_config::parse::<RelayNodeConfig>(&machine.relay_node(), &name, |_| Ok(()), |_| Ok(()))?;
+    }
+    if let Some(time) = &args.keep_proofs {
+        machine.shared.control_plane.keep_proofs(time);
+        sealane_config::parse::<ControlPlaneConfig>(&machine.control_plane(), "--keep-proofs", |_| Ok(()), |_| Ok(()))?;
+    }
+    Ok(())
+}
+
+async fn install(
+    mut args: SetupArgs,
+    site: &InstallTarget,
+    postfix: Option<&Postfix>,
+    connection: &Connection,
+    output: Output,
+) -> anyhow::Result<()> {
     let backup = args.restore.header()?;
     let saved = backup.as_ref().and_then(|header| header.machine.as_ref()).map(SavedMachine::new).transpose()?;
     let hostname = hostname(args.hostname.as_deref(), saved.as_ref())?;
-    let domains = args.domain.iter().map(|d| full_name("--domain", d)).collect::<anyhow::Result<Vec<_>>>()?;
-    args.route.as_deref().map(split_route).transpose()?;
+    let domains = args.domain.clone();
+    let route = args.route.take().map(|route| route.strip_prefix("unix:").unwrap_or(&route).to_owned());
+    args.route = route.or_else(|| args.dovecot.then(|| dovecot::LMTP.to_owned()));
+    args.route.as_deref().filter(|route| !route.starts_with('/')).map(split_route).transpose()?;
     // Another root may be for another machine, whose DNS is not ours.
     let found = if args.root.is_none() { args.tenant.look_up(&domains, args.route.as_deref()).await } else { None };
     let tenant = args.tenant.settings(&domains, args.route.as_deref(), found)?;
@@ -382,9 +522,6 @@ pub(crate) async fn run(mut args: SetupArgs, connection: &Connection, output: Ou
     let addresses = machine::addresses();
     let mut files = Files::below(&site.root)?;
     args.organisation.check()?;
-    if tenant.is_some() && site.acts() && !files.exists(POLICY) && !args.yes && prompt::has_terminal() {
-        args.organisation.complete()?;
-    }
     let mut machine = Machine {
         name: "1".to_owned(),
         pickup_url: tenant.is_some().then(|| format!("https://{hostname}")),
@@ -397,12 +534,13 @@ pub(crate) async fn run(mut args: SetupArgs, connection: &Connection, output: Ou
         is_automated: automation::is_wanted(&files),
         v6: addresses.iter().any(|a| a.is_ipv6() && is_public(a)),
         acme: args.acme.settings(&domains)?,
+        listeners: Listeners::All,
         shared: SharedSettings::default(),
     };
     let mut unpacked = Vec::new();
     if let Some(saved) = &saved {
         saved.replace_with(&mut machine, args.restore.all_lost).await?;
-        prepare(&site, &machine).await?;
+        prepare(site, &machine).await?;
         unpacked = saved.unpack(&machine, site.dry_run)?;
         // From here on, this is a machine that was set up before.
         files = Files::below(&site.root)?;
@@ -411,25 +549,31 @@ pub(crate) async fn run(mut args: SetupArgs, connection: &Connection, output: Ou
         let acme = saved.relay.certificate.acme().filter(|_| !site.dry_run);
         machine.acme = acme.map(acme::AcmeSettings::of).transpose()?.or(machine.acme);
     }
-    if let Some(file) = &args.relay_settings {
-        machine.shared.relay_node = Fields::read(file)?;
-        let name = format!("{RELAY_CONFIG} with the fields of {}", file.display());
-        sealane_config::parse::<RelayNodeConfig>(&machine.relay_node(), &name, |_| Ok(()), |_| Ok(()))?;
-    }
+    add_settings(&mut machine, &args, postfix)?;
     let first = first_policy(&args, &machine, domains, tenant);
-    let parts = bootstrap_files(&args, connection.key.as_deref(), &site, &machine, &first, own_policy.as_ref())?;
+    let parts =
+        bootstrap_files(&args, connection.key.as_deref(), site, &machine, &first, own_policy.as_ref(), postfix)?;
     if args.restore.is_given() {
         files.adopt(if saved.is_some() { saved_machine::FOLDER } else { PKI }, &parts);
     }
     files.refuse_foreign(&parts)?;
-    prepare(&site, &machine).await?;
+    let is_new = !files.exists(POLICY);
+    args.dovecot &= is_new || files.wrote(dovecot::DROP_IN);
+    files.refuse_foreign(args.dovecot.then(dovecot::drop_in).as_slice())?;
+    let switching = postfix.filter(|_| site.acts() && is_new);
+    let stopped = if switching.is_some() { Some(StoppedPostfix::stop(machine.has_https()).await?) } else { None };
+    prepare(site, &machine).await?;
+    let drop_in =
+        if args.dovecot { dovecot::connect(&mut files, site.acts(), site.dry_run).await? } else { Vec::new() };
+    switching.map(Postfix::check_sockets).transpose()?;
     let mut outcomes = files.write(parts, site.dry_run)?;
+    outcomes.extend(drop_in);
     outcomes.retain(|(path, _)| unpacked.iter().all(|(other, _)| other != path));
     outcomes.extend(unpacked);
     if !site.dry_run {
         sendmail::add_forwarders(&files, &args.forwarder)?;
     }
-    let stage = start(&site, &outcomes).await?;
+    let stage = start(site, &outcomes).await?;
     // Its configuration may also be a copy from a lost machine.
     let has_sendmail = files.exists(sealane_sendmail::CONFIG_PATH);
     let mut restored = None;
@@ -450,6 +594,9 @@ pub(crate) async fn run(mut args: SetupArgs, connection: &Connection, output: Ou
                     Some(policy) => policy.apply_first().await?,
                     None => PolicyFile::read(Path::new(POLICY))?.apply_first().await?,
                 }
+            } else if switching.is_some() {
+                // The cluster has the import of an earlier switch.
+                PolicyFile::read(Path::new(POLICY))?.apply_first().await?;
             }
             if !args.notify.is_empty() {
                 notices::apply(&args.notify).await?;
@@ -469,22 +616,40 @@ pub(crate) async fn run(mut args: SetupArgs, connection: &Connection, output: Ou
         }
         services::until_ready(services::RELAY, RELAY_READY_TIMEOUT).await?;
     }
+    stopped.map(StoppedPostfix::replace).transpose()?;
     // The password in a file from an earlier run is not that of another policy.
     let policy = std::fs::read_to_string(files.real(POLICY)).ok();
     let policy = policy.filter(|_| !args.restore.is_given() && own_policy.is_none()).unwrap_or_default();
     let documents = match own_policy {
         Some(policy) => policy.documents,
-        None => [first.domain_documents(), plan::egress_documents(&policy)].concat(),
+        None if postfix.is_some() => first_policy::documents(&policy),
+        None => [first.domain_documents(), first_policy::egress_documents(&policy)].concat(),
     };
+    let mut records = dns_records(&machine, &first.domains, &documents);
+    // Only the cluster knows the public halves of DKIM keys.
+    records.retain(|record| record.purpose != Purpose::Dkim);
+    let mut warnings = probe::warnings(&policy);
+    if stage == Stage::Running
+        && let Ok(stored) = current(&own_cluster::connection()).await
+    {
+        let of_cluster = dns_records(&machine, &first.domains, &stored.documents).into_iter();
+        records.extend(of_cluster.filter(|record| record.purpose == Purpose::Dkim));
+        let weaknesses = probe::still_warned_of(&policy, &stored.documents);
+        warnings.retain(|warning| weaknesses.iter().any(|weakness| warning.starts_with(&weakness.text())));
+    }
     let summary = SetupSummary {
         outcomes,
         stage,
         dry_run: site.dry_run,
-        records: dns_records(&machine, &first.domains, &documents),
+        records,
+        keeps_records: postfix.is_some(),
+        warnings,
         tenant_steps: first.tenant.as_ref().map(|tenant| tenant.steps(&machine.hostname, &policy)),
         restored,
         replicas,
-        login: plan::password(&policy).map(|password| (args.submitter.clone(), password)),
+        login: first_policy::password(&policy)
+            .filter(|_| postfix.is_none())
+            .map(|password| (args.submitter.clone(), password)),
         sender: first.domains.first().map_or(String::new(), |d| format!("postmaster@{d}")),
         is_self_signed: is_self_signed(&files.real(&format!("{}.crt", plan::PUBLIC))),
         lacks_acme: local_config::read(&files.real(RELAY_CONFIG))
@@ -499,8 +664,21 @@ pub(crate) async fn run(mut args: SetupArgs, connection: &Connection, output: Ou
         sendmail::advice(has_sendmail)
     };
     let on_backups = if site.dry_run { String::new() } else { args.backup.advice() };
-    print(output, &summary.json(), || summary.text() + advice + "\n" + &on_backups);
-    if stage == Stage::Running && (args.backup.is_given() || saved.is_some()) { backups::run_first() } else { Ok(()) }
+    let way_back = if postfix.is_some() && site.acts() { postfix::WAY_BACK } else { "" };
+    let is_backup_due = stage == Stage::Running && (args.backup.is_given() || saved.is_some());
+    let first_backup = if is_backup_due { backups::run_first() } else { Ok(()) };
+    let mut value = summary.json();
+    let mut text = summary.text() + advice + "\n" + &on_backups + way_back;
+    if stage == Stage::Running {
+        let (checks, found) = Box::pin(doctor::after_setup(&own_cluster::connection())).await;
+        value["checks"] = checks;
+        text += &found;
+    }
+    print(output, &value, || text);
+    let unused = args.route.as_ref().filter(|route| !is_new && !policy.is_empty() && !policy.contains(*route));
+    warn(unused.map(|route| format!("{POLICY} was kept, and does not name {route}: change the route there")));
+    warn(summary.warnings.iter().map(|warning| format!("warning: {warning}")));
+    first_backup
 }
 
 /// Returns the records to publish for the `domains` of a policy.
@@ -515,8 +693,6 @@ fn dns_records(machine: &Machine, domains: &[String], documents: &[v1::Document]
     let mut records = sealane_dns_records::records(&[host], domains, documents, today);
     // The domain may have these already, and a second record would invalidate the first.
     records.retain(|r| !matches!(r.purpose, Purpose::Dmarc | Purpose::TlsReports));
-    // Only the cluster knows the public halves of DKIM keys.
-    records.retain(|r| r.purpose != Purpose::Dkim);
     records
 }
 

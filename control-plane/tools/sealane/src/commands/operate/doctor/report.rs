@@ -5,7 +5,7 @@ use crate::{
     output::{print, table},
 };
 use anyhow::ensure;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::io::IsTerminal;
 
 /// The width of the column of subjects on a terminal, in characters. A longer subject moves its text.
@@ -37,6 +37,18 @@ impl Report {
         &self.findings
     }
 
+    /// Returns all findings as JSON, and those that need attention as text.
+    pub(super) fn summary(&self) -> (Value, String) {
+        let lines = self.findings.iter().filter(|finding| finding.severity > Severity::Ok).map(|f| line(f) + "\n");
+        let lines: String = lines.collect();
+        let text = if lines.is_empty() {
+            format!("\nAll {} checks of sealane doctor pass.", self.findings.len())
+        } else {
+            format!("\nThese checks do not pass yet. sealane doctor repeats them:\n\n{lines}")
+        };
+        (as_json(&self.findings), text)
+    }
+
     /// Prints what has not been printed yet. Fails if a finding has at least the severity `fatal`.
     pub(super) fn finish(self, fatal: Severity) -> anyhow::Result<()> {
         let all = &self.findings;
@@ -61,12 +73,16 @@ fn line(finding: &Finding) -> String {
     format!("{:4}  {:SUBJECT_WIDTH$}  {text}", finding.severity.as_str(), finding.subject)
 }
 
-fn show(all: &[Finding], output: Output) {
+fn as_json(all: &[Finding]) -> Value {
     let checks = all.iter().map(|f| {
         json!({ "level": f.severity.as_str().to_lowercase(), "subject": f.subject, "text": f.text, "help": f.help })
     });
+    checks.collect()
+}
+
+fn show(all: &[Finding], output: Output) {
     let worst = Severity::worst(all);
-    let value = json!({ "level": worst.as_str().to_lowercase(), "checks": checks.collect::<Vec<_>>() });
+    let value = json!({ "level": worst.as_str().to_lowercase(), "checks": as_json(all) });
     print(output, &value, || {
         let mut t = table(&["", "SUBJECT", "FOUND"]);
         for f in all {

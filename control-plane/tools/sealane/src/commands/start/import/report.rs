@@ -80,6 +80,15 @@ fn verdict(import: &Import) -> String {
     text + &format!("\nAlso read the {differences} items under DIFFERS.\n")
 }
 
+/// Says what stands in the way, if the site cannot switch.
+pub(crate) fn obstacles(import: &Import) -> Option<String> {
+    let items =
+        with_outcome(import, Outcome::NotPossible).into_iter().map(|f| format!("{}\n      {}", label(f), f.note));
+    let lines = import.unserved_domains.iter().cloned().chain(items).take(MAX_NAMED);
+    let lines: String = lines.map(|line| format!("  {line}\n")).collect();
+    (!can_switch(import)).then(|| format!("This site cannot switch as it stands:\n{lines}"))
+}
+
 /// Returns the place and the name of an item.
 fn label(finding: &Finding) -> String {
     let Finding { file, item, .. } = finding;

@@ -29,6 +29,10 @@ pub(super) struct AcmeArgs {
 }
 
 impl AcmeArgs {
+    pub(super) fn is_given(&self) -> bool {
+        self.acme.is_some()
+    }
+
     /// Returns the settings, or `None` without `--acme`.
     pub(super) fn settings(&self, domains: &[String]) -> anyhow::Result<Option<AcmeSettings>> {
         let Some(email) = &self.acme else {
@@ -91,7 +95,7 @@ impl AcmeSettings {
 }
 
 /// Returns the text of a file of certificates, which setup then writes for everybody to read.
-fn read_ca(path: &Path) -> anyhow::Result<String> {
+pub(super) fn read_ca(path: &Path) -> anyhow::Result<String> {
     let file = PemFile::read(path)?;
     let name = path.display();
     file.certificates()?;

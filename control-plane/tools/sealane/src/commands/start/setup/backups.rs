@@ -105,6 +105,16 @@ impl BackupArgs {
         self.backup.is_some()
     }
 
+    /// Asks where backups go, unless that is given.
+    pub(super) fn complete(&mut self) -> anyhow::Result<()> {
+        if self.backup.is_none() {
+            let check = |place: &str| Destination::new(place, std::env::vars()).map(|_| place.to_owned());
+            self.backup =
+                crate::prompt::ask("The folder for daily backups, such as /backups (Enter for none):", check)?;
+        }
+        Ok(())
+    }
+
     /// Returns the files of the timer. A restored machine has its script, and needs only the units.
     pub(super) fn files(&self, site: &InstallTarget, programs: Option<&Path>) -> anyhow::Result<Vec<FileSet>> {
         let mut parts = Vec::new();

@@ -44,8 +44,11 @@ pub(crate) struct InviteArgs {
     /// but not those in `listeners`. The files and sockets that they name must exist there.
     #[arg(long)]
     with_settings: bool,
+    /// The new machine takes mail only on port 25, as it must if logins need a socket of this one.
+    #[arg(long)]
+    mx_only: bool,
     /// Give a machine of the cluster new identities, because its own have expired. `join` then changes nothing else.
-    #[arg(long, conflicts_with_all = ["address", "hostname", "with_settings", "copies"])]
+    #[arg(long, conflicts_with_all = ["address", "hostname", "with_settings", "copies", "mx_only"])]
     renew: bool,
     /// The file to write, which must not exist yet; - is standard output. Default: NAME.invitation.
     #[arg(long, alias = "to", value_name = "FILE")]
@@ -92,6 +95,9 @@ pub(crate) struct Invitation {
     /// Whether it is for a machine that has joined before.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) renews: bool,
+    /// Whether its relay has no ports for submission.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) mx_only: bool,
 }
 
 pub(crate) const VERSION: u32 = 1;
@@ -245,6 +251,7 @@ pub(crate) async fn run(args: InviteArgs, connection: &Connection, output: Outpu
             .is_ok_and(|c: ControlPlaneConfig| c.data_dir.join("KEY").exists()),
         shared: if args.with_settings { settings.clone() } else { SharedSettings::default() },
         renews: args.renew,
+        mx_only: args.mx_only,
     };
     let to = args.out.unwrap_or_else(|| PathBuf::from(format!("{}.invitation", args.name)));
     // This needs no quorum, which the cluster may lack until the machine is back.
@@ -379,6 +386,7 @@ mod tests {
             v6: false,
             acme: None,
             pickup_url: None,
+            listeners: plan::Listeners::All,
             shared: SharedSettings::default(),
         };
         let mut parts = Vec::from(machine.configurations());

@@ -4,7 +4,7 @@ use super::{
     files::{FileOutcome, FileSet, Files, Owner, Target},
     invite::{Invitation, VERSION},
     is_public, machine, notices,
-    plan::{self, CA, Machine},
+    plan::{self, CA, Listeners, Machine},
     prepare, services, start,
     summary::{files_json, files_text, not_started},
     volume_key,
@@ -138,6 +138,7 @@ pub(crate) async fn run(args: JoinArgs, output: Output) -> anyhow::Result<()> {
         v6: machine::addresses().iter().any(|a| a.is_ipv6() && is_public(a)),
         acme: invitation.acme.clone(),
         pickup_url: invitation.pickup_url.clone(),
+        listeners: if invitation.mx_only { Listeners::MxOnly } else { Listeners::All },
         shared: invitation.shared.clone(),
     };
     if invitation.renews {

@@ -49,8 +49,14 @@ impl PolicyFile {
     pub(super) async fn apply_first(&self) -> anyhow::Result<()> {
         let providers = Self::read(Path::new(providers::POLICY))?;
         let notices = Self::read(Path::new(notices::POLICY))?;
+        // A document of this file takes the place of one with the same name in the others.
+        let origin = |file: &Self| files::origin(&file.name, &providers::lacking(&self.documents, &file.documents));
+        let origins = [origin(&providers), origin(&notices), files::origin(&self.name, &self.documents)];
+        let others = providers::lacking(&self.documents, &[providers.documents, notices.documents].concat());
         let request = v1::PolicyApplyRequest {
-            documents: providers::added_to(self.documents.clone(), [providers.documents, notices.documents].concat()),
+            documents: [self.documents.clone(), others].concat(),
+            prune: true,
+            files: origins.into_iter().flatten().collect(),
             ..Default::default()
         };
         let applied = Box::pin(apply::send(&connection(), request)).await;

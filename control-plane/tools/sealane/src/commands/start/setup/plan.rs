@@ -4,7 +4,6 @@ use super::{
     automation::{CONTROL_FIELDS, OTHER_FIELDS},
     files::{Contents, FileSet, Owner, Target},
     shared_settings::SharedSettings,
-    tenant::Tenant,
     volume_key,
 };
 use crate::{
@@ -13,8 +12,9 @@ use crate::{
 };
 use sealane_runtime::identity::Role;
 use sealane_types::AccessScope;
-use sealane_wire::{IDENTITY_DAYS, v1};
+use sealane_wire::IDENTITY_DAYS;
 use std::{
+    collections::BTreeMap,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     path::{Path, PathBuf},
 };
@@ -64,8 +64,20 @@ pub(crate) struct Machine {
     pub(crate) acme: Option<AcmeSettings>,
     /// The address of the pick-up pages, if the relay serves them.
     pub(crate) pickup_url: Option<String>,
+    pub(crate) listeners: Listeners,
     /// The further settings, from the administrator or from another machine.
     pub(crate) shared: SharedSettings,
+}
+
+/// The SMTP listeners of a machine's relay.
+#[derive(Debug, Clone)]
+pub(crate) enum Listeners {
+    /// Ports 25, 587 and 465.
+    All,
+    /// Port 25.
+    MxOnly,
+    /// These addresses, by the listener's name.
+    Given(BTreeMap<String, String>),
 }
 
 /// Quotes text as a YAML scalar. Every JSON string is one.
@@ -131,7 +143,7 @@ impl Machine {
         format!("cluster:\n{bootstraps}{shards}  peers: {}\n", list(&self.peers))
     }
 
-    fn control_plane(&self) -> String {
+    pub(super) fn control_plane(&self) -> String {
         let name = self.control_name();
         let encryption = self.encrypts.then(volume_key::configuration).unwrap_or_default();
         format!(
@@ -147,6 +159,17 @@ impl Machine {
         ) + &self.shared.control_plane.lines(self.switches(CONTROL_FIELDS))
     }
 
+    /// Returns the lines of the SMTP listeners.
+    fn smtp_listeners(&self) -> String {
+        let line = |name: &str, address: &str| format!("  {name}: {}\n", quoted(address));
+        let usual = |(name, port): (&str, u16)| line(name, &self.wildcard_address(port).to_string());
+        match &self.listeners {
+            Listeners::All => [("mx", 25), ("submission", 587), ("submissions", 465)].map(usual).concat(),
+            Listeners::MxOnly => usual(("mx", 25)),
+            Listeners::Given(all) => all.iter().map(|(name, address)| line(name, address)).collect(),
+        }
+    }
+
     pub(super) fn relay_node(&self) -> String {
         let name = self.relay_name();
         let https = self.has_https().then(|| format!("  https: \"{}\"\n", self.wildcard_address(443)));
@@ -158,15 +181,13 @@ impl Machine {
             None => format!("  certificate: {PUBLIC}.crt\n  key: {PUBLIC}.key\n"),
         };
         format!(
-            "# Written by sealane. docs/configuration.md describes every field.\nname: {}\nhostname: {}\nlisteners:\n  \
-             mx: \"{}\"\n  submission: \"{}\"\n  submissions: \"{}\"\n{https}# What SMTP clients see.\ncertificate:\n\
+            "# Written by sealane. docs/configuration.md describes every field.\nname: {}\nhostname: {}\nlisteners:\n\
+             {}{https}# What SMTP clients see.\ncertificate:\n\
              {certificate}{pickup}controlPlane: {}\n\
              metricsListen: \"127.0.0.1:{RELAY_METRICS}\"\n{}",
             quoted(&name),
             quoted(&self.hostname),
-            self.wildcard_address(25),
-            self.wildcard_address(587),
-            self.wildcard_address(465),
+            self.smtp_listeners(),
             list(&self.control_addresses()),
             Self::identity(&name)
         ) + &self.shared.relay_node.lines(self.switches(OTHER_FIELDS))
@@ -260,133 +281,6 @@ pub(crate) fn self_signed(hostname: &str) -> FileSet {
     })
 }
 
-/// The settings from which setup generates the initial policy.
-#[derive(Debug, Clone)]
-pub(crate) struct FirstPolicy {
-    pub(crate) domains: Vec<String>,
-    /// The mailbox server that receives mail for the domains.
-    pub(crate) route: Option<String>,
-    /// The tenant that keeps the mailboxes. It decides the route.
-    pub(super) tenant: Option<Tenant>,
-    /// The field `letters` of the Domain documents, or nothing.
-    pub(super) letters: String,
-    pub(crate) submitter: String,
-    /// The MX host of the domains' MTA-STS policies, if they get one.
-    pub(crate) mta_sts_mx: Option<String>,
-    /// The relay's host name, if its certificate is valid for that.
-    pub(crate) certified_name: Option<String>,
-}
-
-impl FirstPolicy {
-    /// Returns those fields of the Domain documents in [`Self::text`] that DNS records depend on.
-    pub(crate) fn domain_documents(&self) -> Vec<v1::Document> {
-        let mta_sts = self.mta_sts_mx.as_ref().map(|mx| v1::MtaSts {
-            mode: v1::mta_sts::Mode::Testing.into(),
-            mx: vec![mx.clone()],
-            max_age_s: sealane_policy::DEFAULT_MTA_STS_MAX_AGE_S,
-        });
-        let document = |name: &String| v1::Document {
-            kind: Some(v1::document::Kind::Domain(v1::DomainDocument {
-                name: name.clone(),
-                route: (self.route.is_some() || self.tenant.is_some()).then(Default::default),
-                mta_sts: mta_sts.clone().map(Box::new),
-                ..Default::default()
-            })),
-        };
-        self.domains.iter().map(document).collect()
-    }
-
-    pub(crate) fn text(&self, password: &str) -> String {
-        let route = match &self.route {
-            Some(host) => format!("route: {}\n", quoted(host)),
-            None => {
-                "# Your mailbox server. Needed before the MX record leads here:\n# route: imap.example.org\n".to_owned()
-            }
-        };
-        let mta_sts = self.mta_sts_mx.as_deref().map_or_else(String::new, |mx| {
-            let advice = "# Write enforce once `sealane doctor` finds no fault.";
-            format!("{advice}\nmtaSts: {{ mode: testing, mx: [{}] }}\n", quoted(mx))
-        });
-        let mut text = format!("# Written by sealane. After a change: sealane policy apply -f {POLICY}\n");
-        for domain in &self.domains {
-            let (recipients, route) = match &self.tenant {
-                Some(tenant) => (
-                    "# The tenant is asked, so that unknown recipients cause no bounces.\nrecipients: ask",
-                    tenant.route(domain, self.certified_name.as_deref()),
-                ),
-                None => (
-                    "# Better a list, such as [ann, bob], if your mailbox server refuses unknown ones.\n\
-                     recipients: any",
-                    route.clone(),
-                ),
-            };
-            text += &format!(
-                "kind: Domain\nname: {}\n{recipients}\n\
-                 # Mail that aliases forward to other sites gets a sender in this domain, and passes SPF.\n\
-                 srs: true\n{route}{mta_sts}{}---\n",
-                quoted(domain),
-                self.letters
-            );
-        }
-        let senders: Vec<String> = self.domains.iter().map(|d| format!("@{d}")).collect();
-        text += &format!(
-            "kind: Submitter\nname: {}\n{PASSWORD_PREFIX}{}\nsenders: {}\n\
-             # The From field has to be one of these addresses too.\nfrom: strict\n",
-            quoted(&self.submitter),
-            quoted(password),
-            list(&senders)
-        );
-        text += &self.expectations();
-        text + &self.tenant.as_ref().map(Tenant::documents).unwrap_or_default()
-    }
-
-    /// Returns the cases that keep a later change from opening the relay.
-    fn expectations(&self) -> String {
-        let stranger = "client: 198.51.100.7, from: someone@elsewhere.example";
-        let mut text = format!(
-            "---\n# A change of the policy that breaks one of these cases is refused: see docs/expectations.md.\n\
-             kind: Expectation\nname: basics\ncases:\n  # No open relay.\n  \
-             - {{ {stranger}, to: other@elsewhere.example, expect: refused }}\n  \
-             # A stolen password cannot send in the name of others.\n  \
-             - {{ submitter: {}, from: someone@elsewhere.example, to: other@elsewhere.example, expect: refused }}\n",
-            quoted(&self.submitter)
-        );
-        if let Some(domain) = self.domains.first() {
-            let postmaster = quoted(&format!("postmaster@{domain}"));
-            text += &format!(
-                "  # The postmaster can be reached.\n  - {{ {stranger}, to: {postmaster}, expect: accepted }}\n"
-            );
-        }
-        text
-    }
-
-    pub(crate) fn part(self, password: String) -> FileSet {
-        FileSet::secret(vec![Target::secret(POLICY, Owner::Root)], move || Ok(vec![self.text(&password)]))
-    }
-}
-
-const PASSWORD_PREFIX: &str = "password: ";
-
-/// Extracts the first submitter's password from a policy file that setup wrote.
-pub(crate) fn password(policy: &str) -> Option<String> {
-    quoted_after(PASSWORD_PREFIX, policy)
-}
-
-/// Returns the quoted text in the first line of `policy` that begins with `prefix`.
-pub(super) fn quoted_after(prefix: &str, policy: &str) -> Option<String> {
-    let value = policy.lines().find_map(|line| line.strip_prefix(prefix))?;
-    serde_json::from_str(value.trim()).ok()
-}
-
-/// Returns the documents with an `egress` in a policy file, which a user may have edited since an
-/// earlier run. An invalid file has none.
-pub(crate) fn egress_documents(policy: &str) -> Vec<v1::Document> {
-    let parsed = sealane_policy::parse_with_passwords(policy, "policy");
-    let mut documents = parsed.map_or_else(|_| Vec::new(), |(documents, _)| documents);
-    documents.retain(|document| sealane_dns_records::egress_of(document).is_some());
-    documents
-}
-
 /// Returns the systemd units, adjusted to run the binaries in the directory `programs`.
 pub(crate) fn units(units: [(&str, &str); 2], programs: &str) -> Vec<FileSet> {
     let unit = |(name, text): (&str, &str)| {
@@ -433,33 +327,6 @@ pub(crate) fn context(machine: &Machine) -> FileSet {
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_initial_policy_is_valid() {
-        for route in [None, Some("[2001:db8::1]:25"), Some("imap.example.org")] {
-            let policy = FirstPolicy {
-                letters: String::new(),
-                domains: vec!["example.org".into(), "example.net".into()],
-                route: route.map(str::to_owned),
-                tenant: None,
-                submitter: "app".into(),
-                mta_sts_mx: Some("mx.example.org".into()),
-                certified_name: None,
-            };
-            let text = policy.text("s3cret \"with\" quotes: #");
-            let documents = sealane_policy::parse_yaml(text.as_bytes(), "policy.yaml", &mut || [7; 16]);
-            let documents = documents.unwrap();
-            assert_eq!(documents.len(), 4, "{text}");
-            let documents = documents.iter().map(|d| d.wire().clone());
-            let snapshot = sealane_policy::PolicySnapshot::new(1, documents).unwrap();
-            assert!(snapshot.submitters().checks_authors("app"));
-            let for_dns = policy.domain_documents();
-            let Some(v1::document::Kind::Domain(first)) = &for_dns[0].kind else { panic!("{for_dns:?}") };
-            let file = sealane_policy::MtaStsPolicy::new(first.mta_sts.as_ref().unwrap());
-            assert_eq!(snapshot.domains().mta_sts("example.org"), Some(&file));
-            assert_eq!(password(&text).unwrap(), "s3cret \"with\" quotes: #");
-        }
-    }
 
     #[test]
     fn units_use_the_given_program_directory() {

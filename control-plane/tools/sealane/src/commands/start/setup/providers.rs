@@ -12,11 +12,10 @@ pub(super) fn file() -> FileSet {
     FileSet::text(Target::open(POLICY), TEXT.to_owned())
 }
 
-/// Returns the user's `policy`, with those `providers` that it does not define itself.
-pub(super) fn added_to(mut policy: Vec<v1::Document>, providers: Vec<v1::Document>) -> Vec<v1::Document> {
+/// Returns those of `others` that the user's `policy` does not define itself.
+pub(super) fn lacking(policy: &[v1::Document], others: &[v1::Document]) -> Vec<v1::Document> {
     let own: BTreeSet<_> = policy.iter().map(document_key).collect();
-    policy.extend(providers.into_iter().filter(|d| !own.contains(&document_key(d))));
-    policy
+    others.iter().filter(|d| !own.contains(&document_key(d))).cloned().collect()
 }
 
 #[cfg(test)]
@@ -52,9 +51,7 @@ mod tests {
     fn the_first_policy_gets_the_providers_that_it_lacks() {
         let parse = |text| parse_with_passwords(text, POLICY).unwrap().0;
         let policy = parse("kind: Domain\nname: a.example\n");
-        let all = added_to(policy.clone(), parse(TEXT));
-        let keys: Vec<String> = all.iter().map(document_key).collect();
-        assert_eq!(keys[..2], ["Domain/a.example", "Destination/google"]);
-        assert_eq!(added_to(policy.clone(), policy).len(), 1);
+        assert_eq!(lacking(&policy, &parse(TEXT)), parse(TEXT));
+        assert_eq!(lacking(&policy, &policy), []);
     }
 }

@@ -218,6 +218,7 @@ mod tests {
                 v6: false,
                 acme: None,
                 pickup_url: None,
+                listeners: super::super::plan::Listeners::All,
                 shared: super::super::SharedSettings::default(),
             };
             let result = SavedMachine::new(&saved).unwrap().replace_with(&mut machine, all_lost).await;

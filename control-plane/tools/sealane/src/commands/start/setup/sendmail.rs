@@ -2,7 +2,8 @@
 use super::{
     PASSWORD_LEN, config_edit,
     files::{FileSet, Files, Owner, Target},
-    plan::{self, CA, Machine, list, quoted},
+    first_policy,
+    plan::{CA, Machine, list, quoted},
     random_text, services,
 };
 use anyhow::{Context, ensure};
@@ -73,7 +74,7 @@ pub(super) fn add_forwarders(files: &Files, accounts: &[String]) -> anyhow::Resu
     if accounts.is_empty() {
         return Ok(());
     }
-    let password = plan::password(&fs::read_to_string(files.real(FORWARDER_POLICY))?);
+    let password = first_policy::password(&fs::read_to_string(files.real(FORWARDER_POLICY))?);
     let password = quoted(&password.with_context(|| format!("{FORWARDER_POLICY} has no password"))?);
     config_edit::update(&files.real(CONFIG_PATH), |text, present| {
         let earlier = present.get("forwarders").and_then(|field| field["accounts"].as_array()).into_iter().flatten();

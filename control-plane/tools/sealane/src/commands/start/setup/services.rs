@@ -45,13 +45,26 @@ pub(crate) const RELAY: Process = Process { unit: "sealane-relay-node", metrics:
 
 /// Runs a system command. If it fails, the error includes its standard error output.
 pub(super) fn run(program: &str, arguments: &[&str]) -> anyhow::Result<()> {
+    output(program, arguments).map(drop)
+}
+
+/// Like [`run`], and returns the standard output.
+pub(super) fn output(program: &str, arguments: &[&str]) -> anyhow::Result<String> {
     let shown = format!("{program} {}", arguments.join(" "));
     let done = Command::new(program).args(arguments).output().with_context(|| shown.clone())?;
     if !done.status.success() {
         let output = String::from_utf8_lossy(&done.stderr).trim().to_owned();
         bail!("{shown}: {output}");
     }
-    Ok(())
+    Ok(String::from_utf8_lossy(&done.stdout).into_owned())
+}
+
+/// Waits until `is_done`, or for `limit`.
+pub(super) async fn wait_for(is_done: impl Fn() -> bool, limit: Duration) {
+    let deadline = Instant::now() + limit;
+    while !is_done() && Instant::now() < deadline {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
 }
 
 /// Whether systemd is this machine's init system, tested as in sd_booted(3).
@@ -70,16 +83,14 @@ pub(crate) fn add_accounts() -> anyhow::Result<()> {
     Ok(())
 }
 
+pub(super) fn is_taken(port: u16) -> bool {
+    TcpListener::bind((Ipv4Addr::UNSPECIFIED, port)).is_err_and(|e| e.kind() == ErrorKind::AddrInUse)
+}
+
 /// Fails if any port that Sealane needs is in use, typically port 25 by another mail server.
 pub(crate) fn ports_are_free(with_https: bool) -> anyhow::Result<()> {
-    let mut taken = Vec::new();
-    let ports = [25, 465, 587, PORT, CONTROL_METRICS, RELAY_METRICS].into_iter();
-    for port in ports.chain(with_https.then_some(443)) {
-        let address = SocketAddr::from((Ipv4Addr::UNSPECIFIED, port));
-        if TcpListener::bind(address).is_err_and(|e| e.kind() == ErrorKind::AddrInUse) {
-            taken.push(port.to_string());
-        }
-    }
+    let ports = [25, 465, 587, PORT, CONTROL_METRICS, RELAY_METRICS].into_iter().chain(with_https.then_some(443));
+    let taken: Vec<_> = ports.filter(|port| is_taken(*port)).map(|port| port.to_string()).collect();
     if taken.is_empty() {
         return Ok(());
     }
@@ -118,6 +129,10 @@ pub(crate) async fn readiness(address: SocketAddr) -> anyhow::Result<(bool, Stri
 /// Whether the local control-plane node or relay node answers on its readiness port.
 pub(crate) async fn any_answers() -> bool {
     readiness(CONTROL.address()).await.is_ok() || readiness(RELAY.address()).await.is_ok()
+}
+
+pub(super) async fn relay_answers() -> bool {
+    readiness(RELAY.address()).await.is_ok()
 }
 
 /// Like [`any_answers`], but keeps trying for up to `limit`.

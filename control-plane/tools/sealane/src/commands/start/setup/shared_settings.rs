@@ -5,9 +5,9 @@ use super::{
     plan::{CONFIG, RELAY_CONFIG},
 };
 use crate::local_config;
-use anyhow::bail;
+use anyhow::{Context, bail};
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use serde_json::{Map, Value, json};
 use std::path::Path;
 
 /// The fields that describe one machine, or that `setup` and `join` write themselves.
@@ -33,7 +33,7 @@ const OWN_FIELDS: [&str; 14] = [
 pub(crate) struct Fields(Map<String, Value>);
 
 impl Fields {
-    fn of(mut file: Map<String, Value>) -> Self {
+    pub(super) fn of(mut file: Map<String, Value>) -> Self {
         let is_as_written = |name: &str, value: &Value| CONTROL_FIELDS.contains(&name) && *value == Value::Bool(true);
         file.retain(|name, value| !OWN_FIELDS.contains(&name.as_str()) && !is_as_written(name, value));
         Self(file)
@@ -49,6 +49,28 @@ impl Fields {
             );
         }
         Ok(Self(fields))
+    }
+
+    /// Adds `others`, which replace fields of the same name.
+    pub(super) fn extend(&mut self, others: Self) {
+        self.0.extend(others.0);
+    }
+
+    /// Adds a hook for the rspamd at `url`, which defers mail while it fails.
+    pub(super) fn add_rspamd(&mut self, url: &str) -> anyhow::Result<()> {
+        let hook = json!({
+            "name": "rspamd", "protocol": "rspamd", "url": url, "edit": true, "onFailure": "tempfail", "timeout": "30s",
+        });
+        let checks = self.0.entry("checks").or_insert_with(|| json!({})).as_object_mut();
+        let hooks = checks.and_then(|checks| checks.entry("hooks").or_insert_with(|| json!([])).as_array_mut());
+        hooks.context("checks.hooks: is no list")?.push(hook);
+        Ok(())
+    }
+
+    /// Lets a control plane keep the records for proofs, and those by which their messages are found, for this `time`.
+    pub(super) fn keep_proofs(&mut self, time: &str) {
+        self.0.insert("history".to_owned(), json!({ "keep": time }));
+        self.0.insert("trace".to_owned(), json!({ "retention": time }));
     }
 
     /// Returns the fields as lines of a configuration file. The `switches` that are not among them come first, as `true`.

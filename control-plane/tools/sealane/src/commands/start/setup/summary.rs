@@ -30,6 +30,10 @@ pub(super) struct SetupSummary {
     pub(super) is_self_signed: bool,
     /// Whether the relay has a configuration without ACME, such as one that an earlier run wrote.
     pub(super) lacks_acme: bool,
+    /// Whether the site takes the place of one whose DNS records are published already.
+    pub(super) keeps_records: bool,
+    /// The values of the policy that are not safe, each with its cause and its remedy.
+    pub(super) warnings: Vec<String>,
 }
 
 impl SetupSummary {
@@ -41,6 +45,7 @@ impl SetupSummary {
             "records": crate::commands::start::dns::as_json(&self.records),
             "login": self.login.as_ref().map(|(name, password)| json!({ "name": name, "password": password })),
         });
+        value["warnings"] = self.warnings.clone().into();
         if let Some(steps) = &self.tenant_steps {
             value["tenantSteps"] = steps.as_str().into();
         }
@@ -113,6 +118,7 @@ impl SetupSummary {
                 "\nPublish these DNS records, but MX only in the last step below. \
                  Keep your present SPF record, and add\nthe relay to it:\n\n"
             }
+            None if self.keeps_records => "\nKeep your DNS records. Of these, publish only those that you lack:\n\n",
             None => "\nPublish these DNS records:\n\n",
         };
         text += &zone(&self.records);

@@ -1,7 +1,9 @@
 //! `sealane setup --microsoft-365` and `--google-workspace`: the policy for a tenant, and the steps at its provider.
 //! docs/tenants.md names the sources of these steps.
 use super::{
-    plan::{POLICY, list, quoted, quoted_after},
+    first_policy::quoted_after,
+    gateway::{Gateway, GatewayArgs},
+    plan::{POLICY, list, quoted},
     random_text, split_route,
 };
 use anyhow::{Context, ensure};
@@ -16,11 +18,13 @@ const SECRET_PREFIX: &str = "  secret: ";
 pub(super) struct TenantArgs {
     /// The mailboxes are in Microsoft 365: write the policy for that, with pick-up on port 443, and print the steps to
     /// take there. Without the tenant's ID from Microsoft Entra, a secret identifies its mail. See docs/tenants.md.
-    #[arg(long, value_name = "ID", conflicts_with_all = ["google_workspace", "restore"])]
+    #[arg(long, value_name = "ID", group = "provider", conflicts_with = "restore")]
     microsoft_365: Option<Option<String>>,
     /// The same for Google Workspace, whose mail a secret always identifies.
-    #[arg(long, conflicts_with = "restore")]
+    #[arg(long, group = "provider", conflicts_with = "restore")]
     google_workspace: bool,
+    #[command(flatten)]
+    pub(super) gateway: GatewayArgs,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -40,6 +44,7 @@ pub(super) struct Tenant {
     port: Option<u16>,
     /// Whether `host` is derived from the domain, and DNS has not confirmed it.
     is_guessed: bool,
+    gateway: Option<Gateway>,
 }
 
 /// Returns the host that Microsoft has given to a domain which was added before July 2026 (MC1048624).
@@ -84,7 +89,8 @@ impl TenantArgs {
                 (host, None)
             }
         };
-        let tenant = Tenant { provider, domains: domains.to_vec(), host, port, is_guessed };
+        let tenant =
+            Tenant { provider, domains: domains.to_vec(), host, port, is_guessed, gateway: self.gateway.settings()? };
         // The policy's own check judges the id, before any file is written.
         let parsed = sealane_policy::parse_with_passwords(tenant.submitter(), "");
         ensure!(
@@ -104,6 +110,10 @@ impl Tenant {
         }
     }
 
+    pub(super) fn is_gateway(&self) -> bool {
+        self.gateway.is_some()
+    }
+
     fn id(&self) -> Option<&str> {
         match &self.provider {
             Provider::Microsoft { id } => id.as_deref(),
@@ -120,12 +130,16 @@ impl Tenant {
         let port = self.port.map(|port| format!("  port: {port}\n")).unwrap_or_default();
         let certificate = match self.provider {
             Provider::Microsoft { .. } => {
-                format!("  clientCertificate: {}\n", hostname.map_or("true".to_owned(), quoted))
+                format!(
+                    "  # Microsoft recognises the relays by this certificate.\n  clientCertificate: {}\n",
+                    hostname.map_or("true".to_owned(), quoted)
+                )
             }
             Provider::Google => String::new(),
         };
         format!(
-            "route:\n  host: {}\n{port}  tenant: true\n{certificate}  seal: {}\n",
+            "# The tenant's MX record.\nroute:\n  host: {}\n{port}  # Fields that the provider would trust are removed.\n  \
+             tenant: true\n{certificate}  # An ARC seal tells it what the relays have verified.\n  seal: {}\n",
             quoted(&self.host),
             quoted(domain)
         )
@@ -143,29 +157,32 @@ impl Tenant {
         )
     }
 
-    /// Returns all documents for the tenant except the Domains. Each call makes a new secret.
+    /// Returns the tenant's Submitter, and the documents that protect its mail. Each call makes a new secret.
     pub(super) fn documents(&self) -> String {
-        let of_domain = |domain: &String| {
-            format!(
-                "---\nkind: Destination\nname: {name}\ntls: {{ level: secure }}\n---\nkind: DkimKey\nname: {name}\n\
-                 # The bounces and pick-up codes of the relays come from their host name.\nsubdomains: true\n\
-                 keys: [{{ selector: sealane1, state: active }}]\n---\nkind: Protection\nname: {name}\n\
-                 # Once your users have keys (sealane keys add), this lets them read encrypted mail:\n# decrypt: true\n\
-                 encrypt: {{ except: {own}, otherwise: pickup }}\n\
-                 pickup: {{ answers: true, replyDomain: {replies} }}\n",
-                name = quoted(domain),
-                own = self.own_addresses(),
-                replies = quoted(&format!("secure.{domain}")),
-            )
+        let own = self.own_addresses();
+        let protection = |domain: &String| {
+            let replies = quoted(&format!("secure.{domain}"));
+            let fields = self.gateway.as_ref().map_or_else(
+                || {
+                    format!(
+                        "# Once your users have keys (sealane keys add), this lets them read encrypted mail:\n\
+                         # decrypt: true\nencrypt: {{ except: {own}, otherwise: pickup }}\n\
+                         pickup: {{ answers: true, replyDomain: {replies} }}\n"
+                    )
+                },
+                |gateway| gateway.protection(&own, &replies),
+            );
+            format!("---\nkind: Protection\nname: {}\n{fields}", quoted(domain))
         };
-        let of_domains: String = self.domains.iter().map(of_domain).collect();
+        let tag = "  - { name: tag, if: \"subject.contains('[secure]') || header('Sensitivity') == \
+                   'company-confidential'\", encrypt: required }\n";
         format!(
-            "---\n# The tenant's outgoing mail. See docs/tenants.md.\n{}{of_domains}---\n\
-             # Mail with this tag is encrypted, or else the recipient reads it in a \
-             browser.\nkind: Flow\nname: secure\n\
-             rules:\n  - {{ name: tag, if: \"subject.contains('[secure]') || header('Sensitivity') == \
-             'company-confidential'\", encrypt: required }}\n---\nkind: Expectation\nname: tenant\ncases:\n{}",
+            "---\n# The tenant's outgoing mail. See docs/tenants.md.\n{}{}---\nkind: Flow\nname: secure\n\
+             # Mail with this tag is encrypted, or else the recipient reads it in a browser.\nrules:\n{}---\n\
+             kind: Expectation\nname: tenant\ncases:\n{}",
             self.submitter(),
+            self.domains.iter().map(protection).collect::<String>(),
+            self.gateway.as_ref().map_or_else(|| tag.to_owned(), Gateway::rules),
             self.cases()
         )
     }
@@ -220,6 +237,11 @@ impl Tenant {
             lines.push(case(&with(provider, &stamp), own, FAR, "accepted"));
             lines.push(case(&with("client: 198.51.100.25", &stamp), own, FAR, "refused"));
         }
+        if let Some(gateway) = &self.gateway {
+            lines.push("  # Each way of asking for encryption works.\n".to_owned());
+            let asking = gateway.requests().into_iter();
+            lines.extend(asking.map(|field| case(&with(tenant, &field), own, FAR, "{ encrypted: required }")));
+        }
         lines.concat()
     }
 
@@ -256,8 +278,7 @@ impl Tenant {
             )
         };
         format!(
-            "\n{route}\nThe relay's certificate must be from a public CA. \
-             Also publish the records of `sealane dkim records`.\n{place}:\n{numbered}\nThen run: sealane doctor\n\
+            "\n{route}\nThe relay's certificate must be from a public CA.\n{place}:\n{numbered}\nThen run: sealane doctor\n\
              Try the tenant with: sealane doctor --tenant MAILBOX\n"
         )
     }
@@ -270,26 +291,29 @@ impl Tenant {
                  -SetHeaderValue {secret}"
             )
         });
+        let inbound = format!(
+            "Recognise the relays as a partner, never as your organisation's server. Let Enhanced Filtering judge \
+             the\n   sender behind them, and trust their seal. Add the sealers that Get-ArcConfig shows \
+             already:\n   New-InboundConnector -Name 'From Sealane' -ConnectorType Partner -SenderDomains '*' \
+             -RequireTls $true -TlsSenderCertificateName {hostname} -EFSkipLastIP $true\n   Set-ArcConfig \
+             -Identity Default -ArcTrustedSealers {}",
+            self.domains.join(",")
+        );
         let others = [
             format!(
                 "Send all outgoing mail through the relays, and never as winmail.dat, which a phone cannot open:\n   \
                  Set-RemoteDomain -Identity Default -TNEFEnabled $false\n   New-OutboundConnector -Name 'To Sealane' \
                  -ConnectorType Partner -RecipientDomains '*' -UseMXRecord $false -SmartHosts {hostname} -TlsSettings \
-                 DomainValidation -TlsDomain {hostname}"
-            ),
-            format!(
-                "Recognise the relays as a partner, never as your organisation's server. Let Enhanced Filtering judge \
-                 the\n   sender behind them, and trust their seal. Add the sealers that Get-ArcConfig shows \
-                 already:\n   New-InboundConnector -Name 'From Sealane' -ConnectorType Partner -SenderDomains '*' \
-                 -RequireTls $true -TlsSenderCertificateName {hostname} -EFSkipLastIP $true\n   Set-ArcConfig \
-                 -Identity Default -ArcTrustedSealers {}",
-                self.domains.join(",")
+                 DomainValidation -TlsDomain {hostname}\n   Try it here with `sealane doctor --tenant MAILBOX`. If that \
+                 fails, this undoes the step, and the tag then protects nothing:\n   \
+                 Set-OutboundConnector 'To Sealane' -Enabled $false"
             ),
             "Publish the MX record, and wait for the old one to expire. Then close the tenant to all but the \
-             relays:\n   Set-InboundConnector 'From Sealane' -RestrictDomainsToCertificate $true"
+             relays:\n   Set-InboundConnector 'From Sealane' -RestrictDomainsToCertificate $true\n   \
+             Run `doctor --tenant` again. If the connector now refuses the relay, mail waits: reopen it with $false."
                 .to_owned(),
         ];
-        rule.into_iter().chain(others).collect()
+        [inbound].into_iter().chain(rule).chain(others).collect()
     }
 }
 
@@ -319,7 +343,10 @@ fn google_steps(hostname: &str, secret: Option<&str>) -> Vec<String> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "tests")]
 mod tests {
-    use super::{super::plan::FirstPolicy, *};
+    use super::{
+        super::{first_policy::FirstPolicy, probe::Probes},
+        *,
+    };
     use sealane_policy::{PolicySnapshot, parse_with_passwords};
 
     const ID: &str = "{3F2C1B7E-0a4d-4c58-9e61-7b2d8f0c5a13}";
@@ -329,6 +356,7 @@ mod tests {
         let args = TenantArgs {
             microsoft_365: (option != "google").then(|| Some(option.to_owned()).filter(|id| !id.is_empty())),
             google_workspace: option == "google",
+            gateway: GatewayArgs { gateway: option != ID, ..Default::default() },
         };
         Ok(args.settings(&[domain.to_owned(), "example.net".to_owned()], None, None)?.unwrap())
     }
@@ -338,15 +366,13 @@ mod tests {
         for option in [ID, "", "google"] {
             let tenant = tenant(option, "example.org").unwrap();
             let first = FirstPolicy {
-                letters: String::new(),
                 domains: tenant.domains.clone(),
-                route: None,
                 tenant: Some(tenant.clone()),
                 submitter: "app".into(),
-                mta_sts_mx: None,
                 certified_name: Some("mx.example.org".into()),
+                ..Default::default()
             };
-            let text = first.text("password");
+            let text = first.text("password", &Probes::default());
             let documents = parse_with_passwords(&text, "f").unwrap().0;
             assert_eq!(sealane_admin_client::policy::warnings(&documents), [""; 0], "{text}");
             let policy = PolicySnapshot::new(1, documents).unwrap();
