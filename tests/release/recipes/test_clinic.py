@@ -119,12 +119,14 @@ def install(clinic):
     package = clinic.replace_server()
     server, internet = clinic.server, clinic.internet
     internet.publish(clinic.page.block("in-addr.arpa"))
+    server.path("partner-cas.pem").write_text(clinic.ca.root)
     shutil.copy(internet.acme_server_ca, server.path("pebble.crt"))
     pebble = {"--acme": f"--acme --acme-directory {internet.acme_directory} --acme-ca pebble.crt"}
     printed = clinic.run("apt-get install", package | pebble)
-    for command in ("New-InboundConnector", "New-OutboundConnector", "Set-InboundConnector"):
-        for line in clinic.page.block(command).splitlines():
-            assert f" {line}\n" in printed, "the page and setup disagree on what to do at Microsoft"
+    steps = [printed.index(command) for command in ("New-InboundConnector", "New-OutboundConnector", "Set-InboundConnector")]
+    assert steps == sorted(steps)
+    records = re.findall(r"^\S+\. .*\b(?:TXT|MX)\b.*", printed, re.MULTILINE)
+    internet.publish("\n".join(record for record in records if " MX " not in record))
 
     wait.until("the certificate", lambda: "valid until" in server.shell("sealane certificate show", check=False))
     # The only change to the page's configuration: the real provider has its certificate from a public CA.
@@ -132,29 +134,20 @@ def install(clinic):
     server.shell("echo trustedCas: /etc/sealane/microsoft.crt >>/etc/sealane/relay-node.yaml")
     server.shell("systemctl restart sealane-relay-node")
     server.wait_until_ready()
+    return next(record for record in records if " MX " in record)
 
 
-def write_the_policy(clinic):
-    clinic.server.path("partner-cas.pem").write_text(clinic.ca.root)
-    shutil.copy(clinic.ca.issue("ann", ANN), clinic.server.path("ann.p12"))
-    clinic.run("keys add", typed=smime.PASSWORD)
-    clinic.run("kind: Domain")
-    clinic.server.shell("sealane policy apply -f /etc/sealane/policy.yaml")
-    for document, expectation in [("Access/printers", "clinic"), ("Flow/secure", "tenant")]:
-        refusal = clinic.server.shell(f"! sealane policy apply --remove {document}")
-        assert f"Expectation/{expectation}" in refusal
-
-
-def send_a_first_message_and_switch_over(clinic):
-    printed = clinic.run("dns records").splitlines()
-    clinic.internet.publish("\n".join(line for line in printed if line.startswith(("sealane1.", "_mta-sts.", "_dmarc."))))
-    clinic.internet.publish(clinic.page.block("v=spf1"))
+def send_a_first_message_and_switch_over(clinic, mx_record):
+    assert "Expectation/tenant" in clinic.server.shell("! sealane policy apply --remove Flow/secure")
     first = next_mail(clinic.mailboxes, ANN, lambda: clinic.run("swaks --server") or None)
-    assert "dmarc=pass" in parsed(first)["ARC-Authentication-Results"]
-    wait.until("the record", lambda: clinic.server.json("message list --state delivered")["messages"])
-    clinic.run("message list --to ann@")
-    clinic.internet.publish(clinic.page.block(" MX "))
+    assert "spf=pass" in parsed(first)["ARC-Authentication-Results"]
+    clinic.internet.publish(mx_record + '\n_dmarc.clinic.example. TXT "v=DMARC1; p=reject"')
     assert_healthy(clinic.run("sealane doctor"))
+    clinic.ca.issue("ann", ANN)
+    assert SECRET.encode() not in clinic.receive(clinic.ca.encrypt(ENTITY, "ann")), "it arrives before Ann has a key"
+    shutil.copy(clinic.ca.folder / "ann.p12", clinic.server.path("ann.p12"))
+    clinic.run("keys add", typed=smime.PASSWORD)
+    clinic.run("kind: Access")
 
 
 def a_patient_reads_and_answers(clinic):
@@ -162,6 +155,7 @@ def a_patient_reads_and_answers(clinic):
     plain = clinic.write("max@home.example", "Opening hours")
     assert SECRET.encode() in plain and clinic.is_signed(plain) and clinic.ca.is_signed(plain, "ann")
     clinic.open(LEA, clinic.write(LEA, "[secure] Your results"))
+    assert "Riverside Clinic" in clinic.browser.text("body")
     clinic.browser.fill("text", "Thank you.")
     answer = parsed(next_mail(clinic.mailboxes, ANN, lambda: clinic.browser.press("Send the answer")))
     assert "Thank you." in text_of(answer)
@@ -172,7 +166,6 @@ def a_partner_is_learnt(clinic):
     clinic.ca.issue("pat", PAT)
     assert SECRET.encode() in clinic.receive(clinic.ca.encrypt(clinic.ca.sign(ENTITY, "pat"), "ann"))
     wait.until("the certificate", lambda: clinic.server.json("keys list --kind partner")["keys"])
-    clinic.run("keys list")
     with clinic.microsoft.smtp("clinic") as client:
         client.send_message(mail.message(ANN, f"{PAT}, kim@lab.example", "Referral", SECRET))
     (referral,) = wait.until("the referral", lambda: clinic.outside.contents(PAT))
@@ -189,13 +182,13 @@ def a_printer_reaches_only_the_clinic(clinic):
 
 
 def prove_the_opening(clinic):
-    lines = clinic.run("message list --to lea@").splitlines()
+    lines = clinic.server.shell(f"sealane message list --to {LEA}").splitlines()
     oldest = [line for line in lines if not re.search(r"\((notice|code mail)\)", line)][-1]
     assert "[secure] Your results" in clinic.run("message proof", {"ID": oldest.split()[0]})
 
 
 def back_up_and_restore(clinic):
-    clinic.run("--backup")
+    clinic.server.shell("systemctl start sealane-backup")
     copy = clinic.new_folder("copy")
     shutil.copytree(clinic.server.path("/backups"), copy / "backups")
     passphrase = clinic.server.path("/etc/sealane/backup.passphrase").read_text()
@@ -206,15 +199,13 @@ def back_up_and_restore(clinic):
     clinic.server.path("passphrase").write_text(passphrase)
     output = clinic.run("--restore")
     assert "held by an operator" in output and "self-signed." not in output
-    clinic.run("--recovered")
+    clinic.server.shell("sealane queue release --recovered")
     clinic.server.shell("systemctl is-active sealane-{backup,renew}.timer && systemctl start sealane-backup sealane-renew")
     clinic.server.wait_until_ready()
 
 
 def test_the_clinic_recipe_works_as_written(clinic):
-    install(clinic)
-    write_the_policy(clinic)
-    send_a_first_message_and_switch_over(clinic)
+    send_a_first_message_and_switch_over(clinic, install(clinic))
     unopened = a_patient_reads_and_answers(clinic)
     a_partner_is_learnt(clinic)
     a_printer_reaches_only_the_clinic(clinic)
@@ -227,7 +218,7 @@ def test_the_clinic_recipe_works_as_written(clinic):
     assert SECRET.encode() in clinic.receive(clinic.ca.encrypt(ENTITY, "ann"))
     prove_the_opening(clinic)
 
-    assert "printers/inside" in clinic.run("queue summary")
+    assert "max@home.example" in clinic.run("queue summary") and clinic.outside.contents("admin@home.example")
     clinic.server.shell("systemctl restart sealane-control-plane sealane-relay-node")
     clinic.server.wait_until_healthy()
     report = clinic.run("sealane doctor")

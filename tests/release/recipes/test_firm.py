@@ -7,7 +7,6 @@ import functools
 import gzip
 import imaplib
 import pathlib
-import re
 import shutil
 import smtplib
 import socket
@@ -31,12 +30,21 @@ DOVECOT_CERTIFICATE = "/etc/ssl/mail.crt"
 DAY = 86_400
 # The records that others publish.
 RECORDS = f"""
+home.example. MX 10 mx.lab.example.
 lab.example. MX 10 mx.lab.example.
 lab.example. TXT "v=spf1 mx -all"
 _dmarc.lab.example. TXT "v=DMARC1; p=reject"
 mx.lab.example. A {OUTSIDE}
 60.113.0.203.in-addr.arpa. PTR mx.lab.example.
 """
+# The firm's records from the time of Postfix.
+OWN_RECORDS = f"""
+mail.firm.example. A {MAIL}
+25.113.0.203.in-addr.arpa. PTR mail.firm.example.
+firm.example. MX 10 mail.firm.example.
+firm.example. TXT "v=spf1 mx -all"
+"""
+RESTORE = "--restore"
 
 
 class Firm:
@@ -46,7 +54,7 @@ class Firm:
         self.page, self.programs, self.new_folder, self._stack = Page("firm.md"), programs, new_folder, stack
         self.internet = stack.enter_context(start_internet(new_folder("internet")))
         self.internet.add_address(OUTSIDE)
-        self.internet.publish(RECORDS + self.page.block("25.113.0.203"))
+        self.internet.publish(RECORDS + OWN_RECORDS)
         # The CAs that stand for public ones. Dovecot's certificate is added once it exists.
         self.cas = new_folder("cas") / "cas.crt"
         shutil.copy(self.internet.acme_root, self.cas)
@@ -130,10 +138,6 @@ class Firm:
         assert "Cron <root@" in self.arrived(BOB, text)["Subject"]
         self.server.path("/etc/cron.d/test").unlink()
 
-    def wait_until_healthy(self):
-        self.server.wait_until_healthy()
-        self.run("sealane doctor")
-
 
 def is_open(address, port):
     with socket.socket() as client:
@@ -160,31 +164,47 @@ def begin_with_postfix(firm):
     firm.assert_arrives_signed("Signed by rspamd")
 
 
-def write_the_policy(firm):
-    firm.run("import postfix", firm.package)
-    firm.run("kind: Domain")
-    imported = firm.server.path("imported.yaml").read_text().split("---")[0]
-    copied = re.findall(r"^(?:recipients|aliases):.*", imported, re.MULTILINE)
-    written = firm.server.path("policy.yaml").read_text().replace(f", root: [{BOB}]", "")
-    assert len(copied) == 2 and set(copied) <= set(written.splitlines())
+def a_switch_that_fails_leaves_postfix_running(firm):
+    server = firm.server
+    server.shell("\n".join(firm.page.block("--from-postfix", firm.package).splitlines()[:2]))
+    for obstacle, remedy, expected in [
+        ("postconf -e content_filter=smtp:[127.0.0.1]:10024", "postconf -X content_filter", "cannot switch"),
+        (
+            "postconf -e relayhost=[smart.example] smtp_sasl_auth_enable=yes smtp_sasl_password_maps=hash:/etc/postfix/gone",
+            "postconf -X relayhost smtp_sasl_auth_enable smtp_sasl_password_maps",
+            "/etc/postfix/gone",
+        ),
+        ("echo | sendmail full@lab.example", "postsuper -d ALL", "queue is not empty"),
+        ("systemctl stop dovecot", "systemctl start dovecot", "cannot open /run/dovecot/"),
+    ]:
+        server.shell(obstacle)
+        assert expected in server.shell("! sealane setup --from-postfix")
+        server.shell(f"{remedy} && postfix status && test ! -e /etc/sealane/policy.yaml")
+    # This attempt fails after its policy is in force, and the next one must not inherit `mynetworks` from it.
+    server.shell("install -D -m 600 /dev/stdin /etc/sealane/sendmail-forwarder.yaml", typed='password: "x"\n')
+    server.shell("echo /etc/sealane/sendmail-forwarder.yaml >>/etc/sealane/written-by-setup")
+    assert "Postfix runs again" in server.shell("! sealane setup --from-postfix --mynetworks")
+    server.shell("rm /etc/sealane/sendmail-forwarder.yaml")
+    assert firm.send_in(ANN, "Still Postfix") == 250
+    firm.arrived(ANN, "Still Postfix")
 
 
 def switch(firm):
     server, internet = firm.server, firm.internet
-    firm.run("unix_listener")
-    firm.run("postqueue")
     shutil.copy(internet.acme_server_ca, server.path("pebble.crt"))
     # The only changes to the page's configuration: the real certificates come from public CAs.
     shutil.copy(firm.cas, server.path("/etc/ssl"))
-    server.shell("echo trustedCas: /etc/ssl/cas.crt >>rspamd.yaml")
-    firm.run("--sendmail", {"--acme": f"--acme --acme-directory {internet.acme_directory} --acme-ca pebble.crt"})
+    server.shell("postconf -e smtp_tls_CAfile=/etc/ssl/cas.crt")
+    printed = firm.run("--from-postfix", firm.package | {"--acme": f"--acme --acme-directory {internet.acme_directory} --acme-ca pebble.crt"})
+    assert all(f"  {line}\n" in printed for line in firm.page.block("install -y postfix").splitlines())
     assert not server.path("/usr/sbin/postfix").exists()
     # A restart in the middle of the order must not delay the certificate.
-    server.shell("""sed -i '/^tls:/a\\  trustedCas: /etc/ssl/cas.crt' /etc/sealane/sendmail.yaml
-        systemctl restart sealane-sendmail sealane-relay-node""")
+    server.shell("systemctl restart sealane-relay-node")
     wait.until("the certificate", lambda: "valid until" in server.shell("sealane certificate show", check=False))
     wait.until("the relay to present it", lambda: has_certificate(firm))
-    assert "name: app\n" not in server.shell("sealane policy get")
+    policy = server.shell("sealane policy get")
+    assert "name: app\n" not in policy and "mynetworks" not in policy
+    server.shell("cat /etc/sealane/policy.yaml")
 
 
 def has_certificate(firm):
@@ -192,12 +212,10 @@ def has_certificate(firm):
         return True
 
 
-def send_the_first_messages(firm):
-    firm.run("--auth-user", typed="password-of-ann\n")
-    wait.until("both messages", lambda: len(firm.server.json("message list --state delivered")["messages"]) == 2)
-    assert "550 5.7.1" in firm.run("GTUBE", check=False)
-    wait.until("the refusal", lambda: firm.server.json("message list --state refused")["messages"])
-    firm.run("message list\n")
+def send_the_first_message(firm):
+    # A person needs longer to type the second command than the relay needs to deliver.
+    wait_for_it = "until sealane message list --state delivered --from ann@ | grep -q Saved; do sleep 0.2; done; sealane message"
+    firm.run("--auth-user", {"sealane message": wait_for_it}, typed="password-of-ann\n")
 
 
 def users_keep_their_mail(firm):
@@ -208,12 +226,14 @@ def users_keep_their_mail(firm):
     assert firm.submit("From Ann") == firm.submit("From the alias", INFO) == 250
     firm.assert_arrives_signed("From Ann")
     firm.assert_arrives_signed("From the alias")
-    assert firm.submit("As Bob", BOB) == 550
+    assert firm.submit("As a stranger", "ceo@bank.example") == 550
     with pytest.raises(smtplib.SMTPAuthenticationError, match="535"):
         firm.submit("Wrong password", password="wrong")
     firm.assert_cron_mails("The job has run")
-    refusal = firm.server.shell("! sed 's/^recipients:.*/recipients: any/' /etc/sealane/policy.yaml | sealane policy apply -")
-    assert "Expectation/firm" in refusal
+    firm.server.shell("echo 'kim@firm.example:{PLAIN}password-of-kim::::::' >>/etc/dovecot/users")
+    wait.until("Dovecot to know the new mailbox", lambda: firm.server.shell("doveadm user kim@firm.example", check=False).count("vmail"))
+    assert firm.send_in("kim@firm.example", "Welcome") == 250
+    firm.arrived("kim@firm.example", "Welcome")
 
 
 def spam_is_stopped(firm):
@@ -250,15 +270,19 @@ def dmarc_report():
 
 def read_a_dmarc_report(firm):
     firm.internet.publish(firm.page.block("v=DMARC1"))
-    firm.wait_until_healthy()
+    firm.server.wait_until_healthy()
     with firm.smtp(MAIL, 25) as client:
         client.send_message(dmarc_report())
-    firm.run("dmarc report")
+    assert_has_the_report(firm)
+
+
+def assert_has_the_report(firm):
+    wait.until("the report", lambda: "3 of 43 reported" in firm.server.shell("sealane dmarc report firm.example --period week"))
 
 
 def go_back_to_postfix(firm):
     # No mirror can be reached.
-    firm.run("install -y postfix", {"postfix": "/var/cache/apt/archives/postfix_*.deb"})
+    firm.run("install -y postfix", {"-y postfix": "-y /var/cache/apt/archives/postfix_*.deb"})
     assert firm.send_in(ANN, "Postfix again") == 250
     assert "(Postfix)" in str(firm.arrived(ANN, "Postfix again").get_all("Received"))
 
@@ -276,7 +300,8 @@ def replace_the_server(firm):
     for file in files:
         shutil.copy(file, firm.server.path("."))
     firm.server.shell("systemctl stop postfix@- dovecot && dpkg --purge --force-depends postfix && tar -xf copy.tar -C /")
-    firm.run("sealane-sendmail_*.deb ca-certificates", firm.package)
+    package = firm.package.get("./sealane_*.deb", "./sealane_*.deb")
+    firm.server.shell(f"apt-get install -y {package} ./sealane-sendmail_*.deb")
 
 
 def restore_dovecot(firm):
@@ -289,17 +314,17 @@ def back_up_and_restore(firm):
     firm.partner_is_up.close()
     assert firm.submit("Queued before the backup") == 250
     wait.until("the deferral", lambda: firm.server.json("message list --state deferred")["messages"])
-    firm.run("--backup")
+    firm.server.shell("systemctl start sealane-backup")
     go_back_to_postfix(firm)
     replace_the_server(firm)
 
     restore_dovecot(firm)
     firm.start_partner()
-    assert "held by an operator" in firm.run("not checked yet")
-    firm.run("--recovered")
+    assert "held by an operator" in firm.run(RESTORE)
+    firm.server.shell("sealane queue release --recovered")
     firm.assert_arrives_signed("Queued before the backup")
     assert_the_first_machine_works(firm, "restored")
-    firm.run("dmarc report")
+    assert_has_the_report(firm)
 
 
 def assert_the_first_machine_works(firm, word):
@@ -323,12 +348,13 @@ def grow(firm):
     firm.run("inet_listener")
     assert not is_open(MAIL, 24)
     firm.run("node invite", firm.package)
+    firm.run("node invite", firm.package | {"mx2": "mx3", "invite 2": "invite 3", MX2: MX3})
     wait.until("three replicas", lambda: "3 replicas" in server.shell("sealane doctor --no-dns", check=False))
     server.shell("systemctl start sealane-backup")
-    firm.internet.publish(firm.page.block("MX  10 mx2"))
+    firm.internet.publish("\n".join(f"firm.example. MX 10 {NAMES[other.address]}." for other in others))
     for other in others:
         firm.wait_for_mail_service(other.address)
-    firm.wait_until_healthy()
+    firm.server.wait_until_healthy()
     assert not is_open(MX2, 587)
     return others
 
@@ -347,7 +373,8 @@ def mail_flows_while_a_machine_is_off(firm, others):
     firm.assert_arrives_signed("Without the third")
     assert "control-plane-3" in firm.server.shell("sealane doctor --no-dns | grep -E '^ *(warn|FAIL)'", check=False)
     others[1].switch_on()
-    firm.wait_until_healthy()
+    firm.wait_for_mail_service(MX3)
+    firm.server.wait_until_healthy()
 
 
 def the_first_machine_is_lost(firm):
@@ -355,10 +382,11 @@ def the_first_machine_is_lost(firm):
     for address in (MX2, MX3):
         firm.wait_for_mail_service(address)
         assert firm.send_in(ANN, f"Kept by {address}", to=address) == 250
-    assert "has joined them" in firm.run("enable --now nftables")
+    assert "has joined them" in firm.run(RESTORE, {' --hold "not checked yet"': ""})
+    firm.server.shell("""echo 'include "/etc/sealane/lmtp.nft"' >>/etc/nftables.conf && systemctl enable --now nftables""")
     restore_dovecot(firm)
     assert not is_open(MAIL, 24)
-    firm.run("queue retry")
+    firm.server.shell("sealane queue retry --destination firm.example")
     for address in (MX2, MX3):
         firm.arrived(ANN, f"Kept by {address}")
     assert_the_first_machine_works(firm, "rejoined")
@@ -373,14 +401,14 @@ def renew_the_identities(firm, others):
     for each in machines:
         each.shell("systemctl restart sealane-control-plane sealane-relay-node")
     assert_the_first_machine_works(firm, "renewed")
-    firm.wait_until_healthy()
+    firm.server.wait_until_healthy()
 
 
 def test_the_firm_recipe_works_as_written(firm):
     begin_with_postfix(firm)
-    write_the_policy(firm)
+    a_switch_that_fails_leaves_postfix_running(firm)
     switch(firm)
-    send_the_first_messages(firm)
+    send_the_first_message(firm)
     users_keep_their_mail(firm)
     spam_is_stopped(firm)
     read_a_dmarc_report(firm)
@@ -390,6 +418,7 @@ def test_the_firm_recipe_works_as_written(firm):
     mail_flows_while_a_machine_is_off(firm, others)
     the_first_machine_is_lost(firm)
 
-    assert "hook rspamd" in firm.run("queue summary")
+    firm.run("queue summary")
+    assert firm.partner.contents("admin@home.example")
     renew_the_identities(firm, others)
     assert not firm.page.unused()
