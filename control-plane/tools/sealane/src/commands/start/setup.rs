@@ -14,6 +14,7 @@ pub(crate) mod join;
 pub(crate) mod machine;
 mod msmtp;
 pub(crate) mod notices;
+mod options;
 mod organisation;
 mod own_cluster;
 mod plan;
@@ -29,6 +30,7 @@ mod tenant;
 mod volume_key;
 
 pub(crate) use machine::{is_public, public_addresses};
+pub(crate) use options::SetupArgs;
 pub(crate) use plan::{CA, CONFIG, CONTEXTS, PKI, POLICY, RELAY_CONFIG, public_subject};
 
 use crate::{
@@ -43,10 +45,10 @@ use crate::{
     prompt, x509,
 };
 use anyhow::{Context, ensure};
-use clap::Args;
 use files::{FileOutcome, FileSet, Files, Owner, Target};
 use first_policy::FirstPolicy;
 use futures_util::future::select_all;
+use options::{add_settings, ask_for_missing};
 use own_cluster::PolicyFile;
 use plan::{Listeners, Machine};
 use postfix::{Postfix, StoppedPostfix};
@@ -54,12 +56,11 @@ use probe::Probes;
 use rand::Rng;
 use restore::SavedMachine;
 use rustls::{client::verify_server_name, server::ParsedCertificate};
-use sealane_config::{control::ControlPlaneConfig, relay::RelayNodeConfig};
 use sealane_dns_records::{Purpose, Record};
 use sealane_runtime::{identity::Role, pem::PemFile, server_trust::server_name};
-use sealane_types::{DomainName, Mailbox};
+use sealane_types::DomainName;
 use sealane_wire::v1;
-use shared_settings::{Fields, SharedSettings};
+use shared_settings::SharedSettings;
 use std::{
     net::{IpAddr, Ipv4Addr},
     path::{Path, PathBuf},
@@ -77,103 +78,6 @@ const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(120);
 const RELAY_READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Length of a generated alphanumeric password, which gives more than 130 bits of entropy.
 const PASSWORD_LEN: usize = 26;
-/// Where rspamd's normal worker listens by default.
-const RSPAMD_URL: &str = "http://127.0.0.1:11333/checkv2";
-
-#[derive(Args, Debug)]
-pub(crate) struct SetupArgs {
-    /// The name of this mail server, as in its MX record.
-    #[arg(long, value_name = "NAME", required_unless_present_any = ["restore", "from_postfix", "gateway"])]
-    hostname: Option<String>,
-    /// A domain to relay mail for; may be given several times.
-    #[arg(long, value_name = "DOMAIN", required_unless_present_any = ["restore", "from_postfix", "gateway"])]
-    domain: Vec<String>,
-    /// Your mailbox server, which receives the mail for your domains: host, host:port, or the path of an LMTP socket. It
-    /// is tried, and then asked for each recipient and held to its certificate if that works.
-    #[arg(long, value_name = "HOST")]
-    route: Option<String>,
-    /// Take the place of this machine's Postfix, with its domains, aliases, rules, smart host, DKIM keys, Dovecot and
-    /// rspamd. It shows what it would do, and on a terminal asks. If anything fails, Postfix runs again.
-    #[arg(long, conflicts_with_all = ["route", "submitter", "policy", "restore", "provider", "msmtp"])]
-    from_postfix: bool,
-    /// With --from-postfix: let the clients in `mynetworks` go on sending without a login.
-    #[arg(long, requires = "from_postfix")]
-    mynetworks: bool,
-    /// Deliver to this machine's Dovecot unless --route is given, and let its users log in. This writes a file into
-    /// /etc/dovecot/conf.d.
-    #[arg(long, conflicts_with_all = ["policy", "restore", "provider", "from_postfix"])]
-    dovecot: bool,
-    /// Have rspamd scan incoming mail, which is deferred while it is down. Default: that of this machine.
-    #[arg(long, value_name = "URL", num_args = 0..=1, default_missing_value = RSPAMD_URL, conflicts_with = "restore")]
-    rspamd: Option<String>,
-    /// Keep the records for proofs of delivery for this time, such as 400d. Default: 7d.
-    #[arg(long, value_name = "TIME", conflicts_with = "restore", value_parser = time_span)]
-    keep_proofs: Option<String>,
-    /// The first user or application that may send outgoing mail. Its password is generated.
-    #[arg(long, value_name = "NAME", default_value = "app")]
-    submitter: String,
-    /// An address that is told when mail stops; may be given several times. Name one outside your domains too.
-    /// Default: the postmaster of the first domain.
-    #[arg(long, value_name = "ADDRESS", value_delimiter = ',', conflicts_with = "restore")]
-    notify: Vec<String>,
-    /// Start with this policy file, instead of writing a first one. No mail is accepted before it is
-    /// in force, so use it on a machine to which your MX record already leads.
-    #[arg(
-        long,
-        value_name = "FILE",
-        conflicts_with_all = ["route", "submitter", "restore", "microsoft_365", "google_workspace"]
-    )]
-    policy: Option<PathBuf>,
-    /// Add the fields in this file to the relay node's configuration, such as `checks` with its hooks.
-    #[arg(long, value_name = "FILE")]
-    relay_settings: Option<PathBuf>,
-    /// Certificate chain for the SMTP listeners, with its key in --key. Default: a self-signed
-    /// certificate.
-    #[arg(long, value_name = "FILE")]
-    certificate: Option<PathBuf>,
-    /// The key of a certificate that setup has found itself.
-    #[arg(skip)]
-    certificate_key: Option<PathBuf>,
-    #[command(flatten)]
-    acme: acme::AcmeArgs,
-    #[command(flatten)]
-    tenant: tenant::TenantArgs,
-    #[command(flatten)]
-    organisation: organisation::Organisation,
-    #[command(flatten)]
-    backup: backups::BackupArgs,
-    #[command(flatten)]
-    restore: restore::RestoreArgs,
-    /// The address at which other machines of the cluster reach this one. Default: its address on
-    /// the interface with the default route.
-    #[arg(long, value_name = "IP")]
-    address: Option<IpAddr>,
-    /// Directory with the control-plane and relay-node binaries. Default: the directory of this
-    /// program.
-    #[arg(long, value_name = "DIR")]
-    programs: Option<PathBuf>,
-    /// Write the files below this directory and start nothing, for building an image.
-    #[arg(long, value_name = "DIR")]
-    root: Option<PathBuf>,
-    /// Also write /etc/sealane/sendmail.yaml and apply its Submitter, so that cron and PHP can send
-    /// mail through the package sealane-sendmail.
-    #[arg(long)]
-    sendmail: bool,
-    /// With --sendmail: let this account pass on other people's mail, as Dovecot's must for Sieve. Its
-    /// mail is not signed, except for automatic replies. May be given several times.
-    #[arg(long, value_name = "ACCOUNT", requires = "sendmail")]
-    forwarder: Vec<String>,
-    /// Also write /etc/msmtprc, so that cron and PHP can send mail through msmtp's sendmail. Every
-    /// account on this machine can then send from your domains.
-    #[arg(long)]
-    msmtp: bool,
-    /// Ask nothing, also on a terminal.
-    #[arg(long)]
-    yes: bool,
-    /// List the files that would be written, without changing anything.
-    #[arg(long)]
-    dry_run: bool,
-}
 
 /// The target of an installation: this machine, or an image directory.
 #[derive(Debug)]
@@ -241,11 +145,6 @@ impl InstallTarget {
         }
         Ok(folder.display().to_string())
     }
-}
-
-/// Checks a length of time, and returns it as it was written.
-fn time_span(text: &str) -> Result<String, String> {
-    text.parse::<sealane_yaml::ConfigSpan>().map(|_| text.to_owned())
 }
 
 fn checked_address(given: Option<IpAddr>) -> IpAddr {
@@ -418,26 +317,6 @@ enum Stage {
     Running,
 }
 
-/// Asks for what a gateway, or a site that replaces Postfix, should not go without.
-fn ask_for_missing(args: &mut SetupArgs) -> anyhow::Result<()> {
-    if args.hostname.is_none() {
-        args.hostname = prompt::ask("This server's name, such as mx.example.org:", |name| full_name("the name", name))?;
-    }
-    if args.domain.is_empty() {
-        args.domain.extend(prompt::ask("Your mail domain:", |name| full_name("the domain", name))?);
-    }
-    if !args.from_postfix {
-        args.organisation.complete()?;
-    }
-    if args.notify.is_empty() {
-        let address = |text: &str| Ok(Mailbox::parse(text).context("that is no address")?.to_string());
-        let outside = prompt::ask("An outside address that is told when mail stops (Enter for none):", address)?;
-        let postmaster = args.domain.first().filter(|_| outside.is_some()).map(|domain| format!("postmaster@{domain}"));
-        args.notify.extend(postmaster.into_iter().chain(outside));
-    }
-    args.backup.complete()
-}
-
 pub(crate) async fn run(mut args: SetupArgs, connection: &Connection, output: Output) -> anyhow::Result<()> {
     let site = InstallTarget::new(args.root.as_deref(), args.dry_run)?;
     let may_ask = !args.yes && !site.dry_run && prompt::has_terminal();
@@ -451,6 +330,7 @@ pub(crate) async fn run(mut args: SetupArgs, connection: &Connection, output: Ou
         "nothing was changed: {POLICY} is from an earlier switch, and Postfix's settings may have changed since. To \
          import them again, move it and {RELAY_CONFIG} away, and run this command again"
     );
+    ensure!(!(has_switched && is_new), "nothing was changed: Sealane runs here already, with a policy of its own");
     let postfix = args.from_postfix.then(|| Postfix::examine(&mut args, &site, may_ask && is_new)).transpose()?;
     if may_ask && is_new && (args.from_postfix || args.tenant.gateway.gateway) {
         ask_for_missing(&mut args)?;
@@ -475,29 +355,6 @@ pub(crate) async fn run(mut args: SetupArgs, connection: &Connection, output: Ou
         _ = interrupted => anyhow::bail!("interrupted"),
         done = Box::pin(install(args, &site, Some(&postfix), connection, output)) => done,
     }
-}
-
-/// Enters the settings that the options add to the configurations of `machine`, and checks them.
-fn add_settings(machine: &mut Machine, args: &SetupArgs, postfix: Option<&Postfix>) -> anyhow::Result<()> {
-    if let Some(postfix) = postfix {
-        (machine.listeners, machine.shared.relay_node) = postfix.relay_settings()?;
-    }
-    let mut name = RELAY_CONFIG.to_owned();
-    if let Some(file) = &args.relay_settings {
-        machine.shared.relay_node.extend(Fields::read(file)?);
-        name += &format!(" with the fields of {}", file.display());
-    }
-    if let Some(url) = &args.rspamd {
-        machine.shared.relay_node.add_rspamd(url)?;
-    }
-    if postfix.is_some() || args.relay_settings.is_some() || args.rspamd.is_some() {
-        sealane_config::parse::<RelayNodeConfig>(&machine.relay_node(), &name, |_| Ok(()), |_| Ok(()))?;
-    }
-    if let Some(time) = &args.keep_proofs {
-        machine.shared.control_plane.keep_proofs(time);
-        sealane_config::parse::<ControlPlaneConfig>(&machine.control_plane(), "--keep-proofs", |_| Ok(()), |_| Ok(()))?;
-    }
-    Ok(())
 }
 
 async fn install(

@@ -7,8 +7,9 @@ mod signers;
 pub(super) use service::StoppedPostfix;
 
 use super::{
-    InstallTarget, RSPAMD_URL, SetupArgs, dovecot,
+    InstallTarget, SetupArgs, dovecot,
     first_policy::{dkim_document, documents, file_text, no_open_relay},
+    options::RSPAMD_URL,
     plan::{Listeners, quoted},
     probe::Probes,
     services,
