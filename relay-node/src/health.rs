@@ -3,6 +3,7 @@
 use crate::{
     accept::Acceptor,
     auth::tokens::Tokens,
+    config::ClientAddress,
     resolve::{Dnssec, Resolver},
 };
 use prometheus_client::{
@@ -60,6 +61,7 @@ impl HealthMetrics {
 pub(crate) struct HealthReporter {
     pub(crate) hostname: String,
     pub(crate) dnssec: Dnssec,
+    pub(crate) client_address: ClientAddress,
     pub(crate) resolver: Arc<Resolver>,
     pub(crate) acceptor: Arc<Acceptor>,
     pub(crate) members: Members,
@@ -106,7 +108,16 @@ impl HealthReporter {
         let callouts = callouts.map(|failure| v1::CalloutFailure { cause: bounded(&failure.cause), ..failure });
         let issuers = self.tokens.failures().take(MAX_FAILURES);
         let issuers = issuers.map(|failure| v1::IssuerFailure { cause: bounded(&failure.cause), ..failure });
+        let completed = self.resolver.completed_hosts().into_iter().take(MAX_FAILURES);
+        let client_address = match self.client_address {
+            ClientAddress::Kept => relay_report::ClientAddress::Kept,
+            ClientAddress::Lost => relay_report::ClientAddress::Lost,
+            ClientAddress::LostInside => relay_report::ClientAddress::LostInside,
+            ClientAddress::Ignored => relay_report::ClientAddress::Ignored,
+        };
         v1::RelayReport {
+            client_address: client_address.into(),
+            completed_hosts: completed.map(|(host, completed)| v1::CompletedHost { host, completed }).collect(),
             untrusted_provider: self.acceptor.tenants.untrusted_provider(),
             tenant_test: self.acceptor.tenants.result(),
             issuer_failures: issuers.collect(),

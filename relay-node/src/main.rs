@@ -3,7 +3,7 @@
 
 use clap::Parser;
 use relay_node::{
-    config::RelayNodeConfig,
+    config::{ClientAddress, RelayNodeConfig},
     node::{self, check_files},
 };
 use std::{path::PathBuf, process::ExitCode};
@@ -23,6 +23,9 @@ struct Arguments {
     /// need different ones.
     #[arg(long, env = "SEALANE_NAME")]
     name: Option<String>,
+    /// What the source address of a connection says, in place of `listeners.clientAddress`.
+    #[arg(long, env = "SEALANE_CLIENT_ADDRESS", value_name = "kept|lost|lostInside|ignored")]
+    client_address: Option<ClientAddress>,
     /// Check the configuration and the files that it names, and start nothing. Exits with 0 and no output,
     /// or with 64 and the error. It is safe beside a running node.
     #[arg(long)]
@@ -37,16 +40,19 @@ struct Arguments {
 
 fn main() -> ExitCode {
     sealane_runtime::panics::abort_unless_contained();
-    let Arguments { config, name, check, deliver_notice, probe_route } = Arguments::parse();
-    let rename = |c: &mut RelayNodeConfig| c.rename(name);
+    let Arguments { config, name, client_address, check, deliver_notice, probe_route } = Arguments::parse();
+    let adjust = |c: &mut RelayNodeConfig| {
+        c.listeners.client_address = client_address.unwrap_or(c.listeners.client_address);
+        c.rename(name)
+    };
     if check {
-        return sealane_runtime::process::check("relay-node", &config, rename, check_files);
+        return sealane_runtime::process::check("relay-node", &config, adjust, check_files);
     }
     if deliver_notice {
-        return sealane_runtime::process::run("relay-node", &config, rename, |_| Ok(()), node::deliver_notice);
+        return sealane_runtime::process::run("relay-node", &config, adjust, |_| Ok(()), node::deliver_notice);
     }
     if probe_route {
-        return sealane_runtime::process::run("relay-node", &config, rename, |_| Ok(()), node::probe_route);
+        return sealane_runtime::process::run("relay-node", &config, adjust, |_| Ok(()), node::probe_route);
     }
-    sealane_runtime::process::run("relay-node", &config, rename, check_files, node::run)
+    sealane_runtime::process::run("relay-node", &config, adjust, check_files, node::run)
 }

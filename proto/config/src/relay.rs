@@ -22,8 +22,8 @@ use crate::{
     telemetry::TelemetryConfig,
 };
 use sealane_types::Network;
-use serde::Deserialize;
-use std::{net::SocketAddr, path::PathBuf, time::Duration};
+use serde::{Deserialize, de::IntoDeserializer};
+use std::{net::SocketAddr, path::PathBuf, str::FromStr, time::Duration};
 
 /// Maximum bytes of an instance name: about twice the length of a Kubernetes host name.
 const MAX_INSTANCE_BYTES: usize = 128;
@@ -144,6 +144,62 @@ pub struct Listeners {
     #[serde(default)]
     #[cfg_attr(test, schemars(with = "Vec<String>"))]
     pub proxy_protocol_from: Vec<Network>,
+    /// The listeners to which `proxyProtocolFrom` applies. Default: all.
+    #[serde(default)]
+    pub proxy_protocol_on: Vec<ListenerName>,
+    /// Whether connections have their client's own address. `SEALANE_CLIENT_ADDRESS` overrides it. Default: `kept`.
+    /// See docs/configuration.md#behind-a-load-balancer.
+    #[serde(default)]
+    pub client_address: ClientAddress,
+}
+
+impl Listeners {
+    /// Returns the networks whose connections to `listener` must begin with a PROXY header.
+    pub fn proxies_of(&self, listener: ListenerName) -> &[Network] {
+        let applies = self.proxy_protocol_on.is_empty() || self.proxy_protocol_on.contains(&listener);
+        if applies { &self.proxy_protocol_from } else { &[] }
+    }
+}
+
+/// The name of a listener.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "camelCase")]
+pub enum ListenerName {
+    /// Port 25.
+    Mx,
+    /// Port 587.
+    Submission,
+    /// Port 465.
+    Submissions,
+    /// The port for partners' relays.
+    SmtpsRelay,
+    /// Port 443.
+    Https,
+}
+
+/// What the source address of a connection says about its client.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+#[serde(rename_all = "camelCase")]
+pub enum ClientAddress {
+    /// It is the client's own, or that of a proxy which announces the client.
+    #[default]
+    Kept,
+    /// It is that of a NAT or a proxy, which anybody can reach. `doctor` fails if the policy trusts addresses.
+    Lost,
+    /// Like `lost`, but only your own networks are known or meant to reach it. `doctor` warns.
+    LostInside,
+    /// It is lost, and identifies nobody: it is in no network of a Submitter or of a rule.
+    Ignored,
+}
+
+impl FromStr for ClientAddress {
+    type Err = serde::de::value::Error;
+
+    fn from_str(name: &str) -> Result<Self, Self::Err> {
+        Self::deserialize(name.into_deserializer())
+    }
 }
 
 /// Limits and timeouts of inbound SMTP sessions (RFC 5321 section 4.5.3).
@@ -286,6 +342,8 @@ impl Config for RelayNodeConfig {
             "listeners",
             "needs at least one of mx, submission, submissions, smtpsRelay",
         )?;
+        let lacks_proxies = !l.proxy_protocol_on.is_empty() && l.proxy_protocol_from.is_empty();
+        check(!lacks_proxies, "listeners.proxyProtocolOn", "needs proxyProtocolFrom")?;
         check(!self.control_plane.is_empty(), "controlPlane", "needs the address of at least one control-plane node")?;
         for address in &self.control_plane {
             let port = address

@@ -142,6 +142,8 @@ pub enum Mutant {
     SignsUnstampedReply = 60,
     /// A provider's root vouches for any name of a client.
     TrustsProviderRootForAnyName = 61,
+    /// The sidecar takes every address for a loopback address.
+    ServesPlaintextAnywhere = 62,
 }
 
 /// Whether this process breaks the rule of that [`Mutant`]: never, in a product build.

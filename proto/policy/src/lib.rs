@@ -25,6 +25,7 @@ mod flow;
 mod notices;
 mod plan;
 mod protection;
+pub mod relay_policy;
 mod route;
 mod secrets;
 mod server_tls;
@@ -85,12 +86,14 @@ pub use submitter::{
     api_keys::{ApiKey, RevokedApiKeys, check_unique_api_keys, keep_api_keys, lists_api_keys, new_api_key},
     certificates::PresentedCertificate,
     index::Submitters,
+    networks::trusts_addresses,
     password::{
         Password, hash_password, parse_with_passwords, set_verifiers, stored_verifier, verifiers_of, verifiers_of_both,
         verify_password,
     },
     quota::Quota,
     scram::{ScramVerifier, prepared},
+    service_accounts::{ServiceAccount, sending_namespaces},
     tenant::{
         ProviderClient, TENANT_SECRET_FIELD, TenantFields, TenantOrigin, Tenants, UntrustedFields, is_microsoft_host,
         provider_roots,

@@ -10,6 +10,7 @@ pub(crate) mod priority;
 pub(crate) mod quota;
 pub(crate) mod scram;
 pub(crate) mod senders;
+pub(crate) mod service_accounts;
 pub(crate) mod suppression;
 pub(crate) mod tenant;
 pub(crate) mod trusted_networks;

@@ -46,6 +46,10 @@ pub struct PolicyError {
 }
 
 impl PolicyError {
+    pub(crate) fn at(file: &str, line: u64, reason: String) -> Self {
+        Self { file: file.to_owned(), line, document: String::new(), reason }
+    }
+
     /// Locates a field error in document `number` (from 0) of a file that [`parse_yaml`] accepted.
     pub fn about(text: impl AsRef<[u8]>, file: &str, number: usize, e: &FieldError) -> Self {
         let text = sealane_yaml::text(text.as_ref()).unwrap_or_default();

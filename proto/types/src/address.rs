@@ -60,6 +60,13 @@ impl DomainName {
     }
 }
 
+/// Returns the text before a final `@host` whose host has no dot, such as the name of a container.
+pub fn without_bare_host(address: &str) -> Option<&str> {
+    let (local_part, host) = address.rsplit_once('@')?;
+    let is_label = !host.is_empty() && host.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b));
+    is_label.then_some(local_part)
+}
+
 impl fmt::Display for DomainName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)

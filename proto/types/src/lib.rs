@@ -24,7 +24,7 @@ mod subject;
 mod tls;
 
 pub use access_scope::{AccessScope, ScopeError};
-pub use address::{AddressError, DomainName, Mailbox, ReversePath, displayable, is_hidden};
+pub use address::{AddressError, DomainName, Mailbox, ReversePath, displayable, is_hidden, without_bare_host};
 pub use base_url::BaseUrl;
 pub use calendar::{DAY_MS, DAY_SECONDS, HOUR_MS, day_of};
 pub use domain_tree::{is_within, parent_patterns, with_parents};

@@ -28,6 +28,8 @@ pub struct Issuer {
     pub algorithms: Vec<Algorithm>,
     /// The claim that names the user.
     pub claim: String,
+    /// Whether its subjects are the ServiceAccounts of the Kubernetes cluster.
+    pub service_accounts: bool,
 }
 
 #[derive(Debug, Clone)]
@@ -174,6 +176,8 @@ fn decode_segment(part: &str) -> Option<Map<String, Value>> {
 pub struct Subject {
     /// The value of the issuer's configured claim. Only this decides who logs in.
     pub name: String,
+    /// Whether the token is from the issuer of the ServiceAccounts.
+    pub is_service_account: bool,
     /// The values of [`LOGIN_NAME_CLAIMS`].
     login_names: Vec<String>,
 }
@@ -264,7 +268,11 @@ impl<'a> Jwt<'a> {
         let name = string_member(claims, &issuer.claim).filter(|name| !name.is_empty());
         let name = name.ok_or("the token lacks the claim that names the user")?;
         let login_names = LOGIN_NAME_CLAIMS.iter().filter_map(|c| string_member(claims, c));
-        Ok(Subject { name: name.to_owned(), login_names: login_names.map(str::to_owned).collect() })
+        Ok(Subject {
+            name: name.to_owned(),
+            is_service_account: issuer.service_accounts,
+            login_names: login_names.map(str::to_owned).collect(),
+        })
     }
 }
 
@@ -355,6 +363,7 @@ mod tests {
             audience: "sealane".into(),
             algorithms: vec![Algorithm::Es256],
             claim: "email".into(),
+            service_accounts: false,
         }
     }
 

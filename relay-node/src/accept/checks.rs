@@ -41,7 +41,7 @@ pub(super) use callout::RecipientVerifier;
 pub(super) use check::{Chunk, Context, Message, Needs};
 pub(super) use content::TrustCache;
 pub(crate) use content::trust;
-pub(super) use default_domain::completed as completed_author;
+pub(super) use default_domain::{completed as completed_author, with_host_replaced};
 pub(crate) use flow::with_author;
 pub(crate) use inspector::Inspector;
 pub(super) use relay::rule as admitting_rule;

@@ -27,6 +27,8 @@ pub(crate) struct Client {
     pub(crate) submitter: Option<String>,
     /// The user of a directory who has logged in as that submitter.
     pub(crate) user: Option<Arc<DirectoryUser>>,
+    /// The ServiceAccount that has logged in as that submitter, as `NAMESPACE/NAME`.
+    pub(crate) workload: Option<String>,
     /// Whether the submitter is identified by its trusted network, without AUTH.
     pub(crate) by_network: bool,
     pub(crate) pickup: Option<Box<PickupSession>>,
@@ -72,9 +74,9 @@ impl Client {
         (is_claimed && !policy.tenants().is_provider(self.as_provider()?)).then_some((names, root))
     }
 
-    /// Returns the name of the directory's user, or an empty one if the client is none.
+    /// Returns the name of the directory's user or of the workload, or an empty one if the client is neither.
     pub(crate) fn user_name(&self) -> &str {
-        self.user.as_deref().map_or("", DirectoryUser::name)
+        self.user.as_deref().map(DirectoryUser::name).or(self.workload.as_deref()).unwrap_or_default()
     }
 
     /// Whether the client's mail is a submission. That of a submitter is one on port 25 too.

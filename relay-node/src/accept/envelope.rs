@@ -207,6 +207,7 @@ impl Envelope {
             tls: Some(client.tls.clone().into()),
             submitter: client.submitter.clone().unwrap_or_default(),
             user: client.user_name().to_owned(),
+            is_workload: client.workload.is_some(),
             rule: rule.unwrap_or_default(),
             policy_revision: self.policy.revision(),
             relay: relay.to_owned(),

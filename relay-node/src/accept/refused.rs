@@ -22,6 +22,11 @@ impl Refused {
         Self::new(Refusal::Sender, 421, (4, 7, 0), text)
     }
 
+    /// The client's Submitter no longer names its ServiceAccount.
+    pub(crate) fn grant_changed() -> Self {
+        Self::new(Refusal::Sender, 421, (4, 7, 0), "The rights of this ServiceAccount have changed, connect again")
+    }
+
     /// The relay has no policy yet.
     pub(crate) fn no_policy() -> Self {
         let text = "No policy yet, try again later";

@@ -51,6 +51,7 @@ pub(crate) fn mx_client() -> Arc<Client> {
         public_certificate: Default::default(),
         submitter: None,
         user: None,
+        workload: None,
         by_network: false,
         pickup: None,
     })

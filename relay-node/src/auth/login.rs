@@ -4,7 +4,7 @@ use super::{authenticator::Authenticator, client_certificates::Role, tokens::Tok
 use data_encoding::BASE64;
 use rand::Rng;
 use rustls::ServerConnection;
-use sealane_policy::{PolicySnapshot, PresentedCertificate};
+use sealane_policy::{PolicySnapshot, PresentedCertificate, ServiceAccount};
 use sealane_sasl::{Bearer, Binding, ClientFirst, Exchange, Fault, challenge, oauthbearer, xoauth2};
 use sealane_smtp::server::{AuthOutcome, Mechanism};
 use std::{mem, net::IpAddr, sync::Arc};
@@ -46,6 +46,8 @@ pub(crate) struct Login {
     pub(crate) user: String,
     /// The reason why authentication failed, for the log. It is empty if there are no details.
     pub(crate) reason: &'static str,
+    /// The ServiceAccount whose token has been accepted.
+    pub(crate) workload: Option<ServiceAccount>,
 }
 
 impl Login {
@@ -174,15 +176,32 @@ impl Login {
             }
         };
         let named = subject.and_then(|subject| {
-            let submitter = |wanted| policy.submitters().with_token(&subject.name, wanted);
+            let account = ServiceAccount::of_subject(&subject.name).filter(|_| subject.is_service_account);
+            let submitter = |wanted| {
+                if subject.is_service_account {
+                    policy.submitters().with_service_account(account.as_ref()?, wanted)
+                } else {
+                    policy.submitters().with_token(&subject.name, wanted)
+                }
+            };
             // Mail clients send the user's address as the name, which may differ from the
             // submitter's name. Accept it if the token has it too.
             let found = submitter(&name);
             let found = found.or_else(|| submitter("").filter(|_| subject.has_name(&name)));
-            found.ok_or("it names nobody whom the policy knows by this name")
+            match (found, account) {
+                (Some(submitter), account) => Ok((submitter, account)),
+                (None, Some(account)) => {
+                    self.user = account.to_string();
+                    Err("no Submitter names this ServiceAccount, or several do and the client has chosen none")
+                }
+                (None, None) => Err("it names nobody whom the policy knows by this name"),
+            }
         });
         match named {
-            Ok(submitter) => Ok(AuthOutcome::Accepted(submitter.to_owned())),
+            Ok((submitter, account)) => {
+                self.workload = account;
+                Ok(AuthOutcome::Accepted(submitter.to_owned()))
+            }
             Err(why) => {
                 self.reason = why;
                 self.progress = SaslState::Refused;

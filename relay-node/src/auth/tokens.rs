@@ -121,6 +121,7 @@ impl Tokens {
                     audience: config.audience.clone(),
                     algorithms: config.algorithms.clone(),
                     claim: config.claim.clone(),
+                    service_accounts: config.service_accounts,
                 },
                 source: config.keys.clone(),
                 https: https::Client::with_roots(roots.clone()),

@@ -235,6 +235,7 @@ impl Peer {
             public_certificate: Default::default(),
             submitter: Some(submitter.to_owned()),
             user: None,
+            workload: None,
             by_network: false,
             pickup: None,
         })

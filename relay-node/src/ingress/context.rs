@@ -3,13 +3,12 @@ use super::{tls::PublicTls, tls_refusals::TlsRefusals};
 use crate::{
     accept::Acceptor,
     auth::{authenticator::Authenticator, provider_cas::ProviderCas, tokens::Tokens},
-    config::{self, RelayNodeConfig, SessionLimits},
+    config::{self, ClientAddress, ListenerName, Listeners, RelayNodeConfig, SessionLimits},
     metrics::IngressMetrics,
 };
 use sealane_policy::PolicySnapshot;
 use sealane_runtime::{identity::Identity, reload::Live};
 use sealane_smtp::server::{Listener, ServerConfig};
-use sealane_types::Network;
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 /// The state and settings that all inbound connections share. There is one per process.
@@ -28,7 +27,7 @@ pub struct IngressContext {
     pub(super) tls_refusals: TlsRefusals,
     hostname: String,
     max_size: u64,
-    proxies: Vec<Network>,
+    listeners: Listeners,
 }
 
 impl IngressContext {
@@ -59,7 +58,7 @@ impl IngressContext {
             tls_refusals: TlsRefusals::default(),
             hostname: config.hostname.clone(),
             max_size: config.max_message_size.0,
-            proxies: config.listeners.proxy_protocol_from.clone(),
+            listeners: config.listeners.clone(),
         })
     }
 
@@ -82,9 +81,21 @@ impl IngressContext {
         })
     }
 
-    /// Returns whether connections from `address` must begin with a PROXY header.
-    pub(super) fn is_proxy(&self, address: IpAddr) -> bool {
-        self.proxies.iter().any(|n| n.contains(address))
+    /// Returns whether connections from `address` to `listener` must begin with a PROXY header.
+    pub(super) fn is_proxy(&self, listener: Listener, address: IpAddr) -> bool {
+        let name = match listener {
+            Listener::Mx => ListenerName::Mx,
+            Listener::Submission => ListenerName::Submission,
+            Listener::Submissions => ListenerName::Submissions,
+            Listener::SmtpsRelay => ListenerName::SmtpsRelay,
+            Listener::Https => ListenerName::Https,
+        };
+        self.listeners.proxies_of(name).iter().any(|n| n.contains(address))
+    }
+
+    /// Whether the source address of a connection never identifies its client.
+    pub(super) fn ignores_addresses(&self) -> bool {
+        self.listeners.client_address == ClientAddress::Ignored
     }
 
     /// The policy in force.

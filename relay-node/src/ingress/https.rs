@@ -9,7 +9,10 @@ use super::{
     tls::PublicTls,
 };
 use crate::{
-    config::RelayNodeConfig, ingress::acme::ChallengeResponder, letters::pickup::pages::Download, tls::tls_facts,
+    config::{ClientAddress, ListenerName, RelayNodeConfig},
+    ingress::acme::ChallengeResponder,
+    letters::pickup::pages::Download,
+    tls::tls_facts,
 };
 use anyhow::Context;
 use axum::{Router, response::Response};
@@ -88,6 +91,7 @@ pub(crate) struct HttpsServer {
     router: Router,
     api: Option<Api>,
     proxies: Vec<Network>,
+    ignores_addresses: bool,
     max_connections: usize,
     per_address: PerAddress,
     handshake_timeout: Duration,
@@ -107,7 +111,8 @@ impl HttpsServer {
             challenges,
             router,
             api: None,
-            proxies: config.listeners.proxy_protocol_from.clone(),
+            proxies: config.listeners.proxies_of(ListenerName::Https).to_vec(),
+            ignores_addresses: config.listeners.client_address == ClientAddress::Ignored,
             max_connections: config.connections,
             per_address: PerAddress::except_loopback(config.connections_per_address),
             handshake_timeout: config.sessions.handshake_timeout.0,
@@ -167,7 +172,7 @@ impl HttpsServer {
         let session = tls.get_ref().1;
         let mut facts = tls_facts(session);
         facts.server_name = session.server_name().unwrap_or_default().to_owned();
-        let peer = Peer { address, is_hidden: is_proxy && address == from, tls: facts };
+        let peer = Peer { address, is_hidden: (is_proxy || self.ignores_addresses) && address == from, tls: facts };
         Box::pin(self.converse(&mut tls, &peer, stop, state)).await?;
         if state.has_unread_body.load(Ordering::Relaxed) {
             // Unread data would turn the close into a TCP reset. Most clients read the response only

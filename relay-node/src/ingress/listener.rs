@@ -75,7 +75,8 @@ impl ConnectionTask {
     async fn take(self, mut tcp: TcpStream, from: SocketAddr) {
         let metrics = &self.context.metrics;
         let listener = self.kind.as_str();
-        let peer = if self.context.is_proxy(from.ip()) {
+        let is_proxy = self.context.is_proxy(self.kind, from.ip());
+        let peer = if is_proxy {
             match proxy::client(&mut tcp, from).await {
                 Ok(client) => client,
                 Err(proxy::NoClient::Silent) => return,
@@ -89,7 +90,7 @@ impl ConnectionTask {
             from
         };
         // If the proxy announced no client, its own address must not be used to identify one.
-        let hidden = self.context.is_proxy(from.ip()) && peer == from;
+        let hidden = (is_proxy || self.context.ignores_addresses()) && peer == from;
         let Some(_slot) = self.per_address.take(peer.ip()) else {
             metrics.refused(listener, Refusal::Connections);
             if !self.kind.is_implicit_tls() {

@@ -46,10 +46,11 @@ async fn header(tcp: &mut (impl AsyncRead + Unpin)) -> Result<ProxySource, NoCli
         };
         let known = head.len();
         head.resize(known + more, 0);
-        let came = tcp.read(&mut head[known..]).await?;
-        if came == 0 && known == 0 {
+        let came = tcp.read(&mut head[known..]).await;
+        if known == 0 && matches!(came, Ok(0) | Err(_)) {
             return Err(NoClient::Silent);
         }
+        let came = came?;
         if came == 0 {
             return Err(io::Error::from(io::ErrorKind::UnexpectedEof).into());
         }

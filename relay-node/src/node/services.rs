@@ -134,6 +134,7 @@ impl Services {
         let health = HealthReporter {
             hostname: config.hostname.clone(),
             dnssec: config.resolver.dnssec,
+            client_address: config.listeners.client_address,
             resolver: resolver(),
             acceptor: acceptor.clone(),
             members: members(),

@@ -81,6 +81,7 @@ pub(crate) fn tokens(bytes: &[u8]) {
         audience: "mail".into(),
         algorithms: vec![Algorithm::EdDsa, Algorithm::Rs256],
         claim: "sub".into(),
+        service_accounts: false,
     };
     let read = [sealane_sasl::oauthbearer(bytes), sealane_sasl::xoauth2(bytes)];
     for bearer in read.into_iter().flatten() {

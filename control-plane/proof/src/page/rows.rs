@@ -8,6 +8,7 @@ type Labels = &'static [(&'static str, &'static str)];
 const SENDER: Labels = &[("from", "Sender")];
 const ANSWERER: Labels = &[("pickup-answer", "Answer on the pick-up page from")];
 const MESSAGE: Labels = &[
+    ("workload", "Handed in by the Kubernetes workload"),
     ("given-from", "Handed in under the address"),
     ("given-author", "Author that the sender gave"),
     ("written-author", "Author that a rule of the server wrote"),

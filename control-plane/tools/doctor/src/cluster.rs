@@ -141,6 +141,9 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
     let first_expiry_ms = identities::first_expiry_ms(&view, &relays);
     appendix.extend(under(runbook::RENEWAL, renewals::check(&observations, first_expiry_ms, now_ms())));
     appendix.extend(under(runbook::LAPSED_KEY, lapses));
+    let documents = policy.as_ref().map_or(&[][..], |policy| &policy.documents);
+    appendix.extend(under(runbook::ADDRESS_TRUST, relay_health::address_trust(&relays, documents)));
+    appendix.extend(under(runbook::SEARCH_DOMAIN, relay_health::completed_hosts(&relays)));
     let is_complete = policy.is_some() && view.groups.iter().all(|group| group.quorum);
     ClusterReport { findings: all, policy, notices, is_complete, held_mail_gaps, relays, appendix }
 }

@@ -94,6 +94,7 @@ pub async fn check(
     let policy = policy.as_ref();
     let domains = policy.map(served).unwrap_or_default();
     let names: Vec<String> = domains.iter().map(|domain| domain.name.clone()).collect();
+    let hostname = hostname.filter(|_| !policy.is_some_and(only_sends_to_smart_host));
     let own = Vec::from_iter(hostname.map(|name| host(&resolver, name).boxed()));
     let mut pending = Vec::new();
     for served in domains {
@@ -120,6 +121,16 @@ pub async fn check(
     }
     all.extend(others);
     all
+}
+
+/// Whether the site has no domain and one route for all mail, so that no other server looks up its name.
+fn only_sends_to_smart_host(policy: &v1::PolicySet) -> bool {
+    let mut kinds = policy.documents.iter().filter_map(|document| document.kind.as_ref());
+    let has_no_mx = |route: &v1::Route| route.entries().all(|entry| !entry.mx);
+    !kinds.clone().any(|kind| matches!(kind, Kind::Domain(_)))
+        && kinds.any(
+            |kind| matches!(kind, Kind::Destination(d) if d.name == "*" && d.route.as_ref().is_some_and(has_no_mx)),
+        )
 }
 
 /// Returns `policy` without the Domains that only keep the aliases of a relay's machine, such as root's, below a served
@@ -300,6 +311,20 @@ mod tests {
 
     fn severities(found: &[Finding]) -> Vec<Severity> {
         found.iter().map(|f| f.severity).collect()
+    }
+
+    #[test]
+    fn a_site_that_only_sends_to_a_smart_host_needs_no_address() {
+        let smart_host = "kind: Destination\nname: '*'\nroute: smtp.a.example\n";
+        for (text, expected) in [
+            (smart_host.to_owned(), true),
+            (smart_host.replace("'*'", "b.example"), false),
+            (smart_host.replace("smtp.a.example", "[smtp.a.example, mx]"), false),
+            (format!("{smart_host}---\nkind: Domain\nname: b.example"), false),
+        ] {
+            let documents = sealane_policy::parse_with_passwords(&text, "t").unwrap().0;
+            assert_eq!(only_sends_to_smart_host(&v1::PolicySet { revision: 1, documents }), expected, "{text}");
+        }
     }
 
     #[test]

@@ -4,8 +4,13 @@
 use super::{Concern, Finding, advise, fail, ok, runbook, under, warn};
 use crate::finding::at_most;
 use sealane_cluster_admin::{Cluster, NODE_TIMEOUT};
+use sealane_policy::{document_key, trusts_addresses};
 use sealane_types::sanitize;
-use sealane_wire::v1::{self, relay_health_client::RelayHealthClient, relay_report::Dnssec};
+use sealane_wire::v1::{
+    self,
+    relay_health_client::RelayHealthClient,
+    relay_report::{ClientAddress, Dnssec},
+};
 use std::collections::BTreeMap;
 
 /// Maximum number of relays that one finding names.
@@ -107,6 +112,39 @@ pub(super) fn issuers(reports: &[v1::RelayReport]) -> Vec<Finding> {
     at_most(MAX_LISTED_FAILURES, by_issuer.into_values().map(finding))
 }
 
+/// Returns a finding for each document that trusts clients by an address which the relays do not see.
+pub(super) fn address_trust(reports: &[v1::RelayReport], policy: &[v1::Document]) -> Vec<Finding> {
+    const SUBJECT: &str = "trust by address";
+    const HELP: &str = "let these clients log in, and remove their networks from the document";
+    let any = |state| reports.iter().any(|report| report.client_address() == state);
+    let finding = |document: &v1::Document| {
+        let key = printable(&document_key(document));
+        let text = |effect| format!("{key} trusts addresses, but the relays see that of a proxy or a node: {effect}");
+        let finding = if any(ClientAddress::Lost) {
+            fail(SUBJECT, text("anybody may be trusted, as by an open relay"), HELP)
+        } else if any(ClientAddress::LostInside) {
+            warn(SUBJECT, text("whoever can reach the port may be trusted"), HELP)
+        } else if any(ClientAddress::Ignored) {
+            warn(SUBJECT, text("no client is trusted"), HELP)
+        } else {
+            return None;
+        };
+        Some(finding.about(key))
+    };
+    at_most(MAX_LISTED_FAILURES, policy.iter().filter(|document| trusts_addresses(document)).filter_map(finding))
+}
+
+pub(super) fn completed_hosts(reports: &[v1::RelayReport]) -> Vec<Finding> {
+    let hosts = reports.iter().flat_map(|report| &report.completed_hosts);
+    let hosts: BTreeMap<_, _> = hosts.map(|one| (printable(&one.host), printable(&one.completed))).collect();
+    let finding = |(host, completed): (String, String)| {
+        let text = format!("mail for {host} goes to {completed}, because a search domain has completed the name");
+        let help = format!("write the route with a final dot: `{host}.`, or `{completed}.` if that is meant");
+        warn("search domain", text, &help).about(host)
+    };
+    at_most(MAX_LISTED_FAILURES, hosts.into_iter().map(finding))
+}
+
 fn untrusted_providers(reports: &[v1::RelayReport]) -> Vec<Finding> {
     let providers = reports.iter().filter_map(|report| report.untrusted_provider.as_ref());
     let roots: BTreeMap<_, _> = providers.map(|provider| (&provider.submitter, &provider.root)).collect();
@@ -204,6 +242,22 @@ mod tests {
         let found: Vec<_> = found.iter().map(|f| (f.severity, &*f.text)).collect();
         let off = "validation is off at b, so DANE is not checked: no signatures";
         assert_eq!(found, [(Severity::Ok, "validation is on at a, c"), (Severity::Warn, off)]);
+    }
+
+    #[test]
+    fn trust_by_an_address_that_anybody_can_get_is_a_failure() {
+        let text =
+            "kind: Submitter\nname: pods\nnetworks: 10.0.0.0/8\nsenders: '*'\n---\nkind: Domain\nname: a.example";
+        let policy = sealane_policy::parse_with_passwords(text, "t").map(|parsed| parsed.0).unwrap_or_default();
+        for (address, expected) in [
+            (ClientAddress::Kept, None),
+            (ClientAddress::Lost, Some(Severity::Fail)),
+            (ClientAddress::LostInside, Some(Severity::Warn)),
+        ] {
+            let reports = [v1::RelayReport { client_address: address.into(), ..Default::default() }];
+            let found = Vec::from_iter(address_trust(&reports, &policy).iter().map(|finding| finding.severity));
+            assert_eq!(found, Vec::from_iter(expected));
+        }
     }
 
     #[test]

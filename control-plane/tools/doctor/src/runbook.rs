@@ -12,6 +12,7 @@ macro_rules! anchors {
 anchors! {
     ANY = "trouble-by-symptom",
     ACME = "an-acme-order-fails",
+    ADDRESS_TRUST = "the-policy-trusts-addresses-that-are-lost",
     BACKUP = "there-is-no-recent-backup",
     BOUNCE_SURGE = "much-mail-bounces",
     CERTIFICATE = "a-certificate-expires",
@@ -38,6 +39,7 @@ anchors! {
     REPLICA = "a-replica-is-not-in-sync",
     ROUTE = "a-route-fails",
     ROUTE_CERTIFICATE = "the-certificate-of-a-next-hop-expires",
+    SEARCH_DOMAIN = "a-search-domain-has-completed-a-route",
     SERVICE = "a-hook-a-directory-or-a-callout-fails",
     SPOOL = "mail-waits-in-the-spool",
     TENANT = "the-certificate-of-a-tenants-provider-does-not-verify",

@@ -36,6 +36,10 @@ pub struct TokenIssuer {
     /// With `email`, a token whose `email_verified` is false is refused. Default: `sub`.
     #[serde(default = "subject")]
     pub claim: String,
+    /// Whether this is the issuer of your Kubernetes cluster. Its tokens are then compared with a Submitter's
+    /// `serviceAccounts`, and not with `tokens`. Only one issuer can be. Default: `false`.
+    #[serde(default)]
+    pub service_accounts: bool,
 }
 
 /// Where the keys of an issuer come from.
@@ -108,6 +112,11 @@ fn subject() -> String {
 impl LoginConfig {
     /// Validates the section. The error names the first invalid field.
     pub(super) fn validate(&self) -> Result<(), ConfigError> {
+        let clusters = Vec::from_iter(self.issuers.iter().filter(|i| i.service_accounts));
+        if clusters.len() > 1 || clusters.iter().any(|i| i.claim != subject()) {
+            let reason = "is for one issuer, with the claim sub: each Kubernetes cluster has the same namespaces";
+            return Err(ConfigError::field("login.issuers.serviceAccounts", reason));
+        }
         for i in &self.issuers {
             for (field, text) in [
                 ("login.issuers.issuer", &i.issuer),

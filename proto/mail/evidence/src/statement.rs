@@ -49,6 +49,9 @@ pub fn delivery(
     if entry.is_pickup_answer() {
         s.line("pickup-answer", &entry.author);
     }
+    if entry.is_workload {
+        s.line("workload", &entry.user);
+    }
     s.line("size", &m.size.to_string());
     for (name, value) in manifest(&entry) {
         s.line(name, &value);

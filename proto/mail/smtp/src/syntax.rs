@@ -1,6 +1,6 @@
 //! Parsers for the arguments of MAIL and RCPT.
 use crate::{DeliverBy, Hold, xtext};
-use sealane_types::{DomainName, Mailbox, Notify, Reply, Returned, ReversePath};
+use sealane_types::{DomainName, Mailbox, Notify, Reply, Returned, ReversePath, without_bare_host};
 use std::borrow::Cow;
 
 /// The supported ESMTP parameters of MAIL.
@@ -114,10 +114,13 @@ pub(crate) fn mail(
     argument: &str,
     brackets: Brackets,
     default_domain: Option<&DomainName>,
+    replaces_bare_host: bool,
 ) -> Result<(ReversePath, MailParameters), Reply> {
     let rest =
         after_keyword(argument, "FROM:").ok_or_else(|| Reply::new(501, (5, 5, 4), "Syntax: MAIL FROM:<address>"))?;
     let (path, parameters) = split_path(rest, brackets).map_err(|e| Reply::new(501, (5, 1, 7), e))?;
+    let local_part = without_bare_host(path).filter(|name| replaces_bare_host && !name.is_empty());
+    let path = local_part.filter(|name| default_domain.is_some() && !name.contains('@')).unwrap_or(path);
     let path =
         ReversePath::parse(&address(path, default_domain)).map_err(|e| Reply::new(501, (5, 1, 7), e.to_string()))?;
     Ok((path, mail_parameters(parameters)?))

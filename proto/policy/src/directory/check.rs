@@ -170,7 +170,7 @@ pub(crate) fn check_submitter(x: &v1::SubmitterDocument) -> Result<(), FieldErro
     if !x.senders.is_empty() {
         return Ok(());
     }
-    let others = [&x.networks, &x.certificates, &x.token_subjects];
+    let others = [&x.networks, &x.certificates, &x.token_subjects, &x.service_accounts];
     if !x.password_verifier.is_empty() || others.iter().any(|list| !list.is_empty()) {
         let why = "is missing: only the users of the directory have addresses of their own";
         return err("senders", why);

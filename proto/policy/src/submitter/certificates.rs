@@ -123,7 +123,7 @@ impl Credentials {
 }
 
 /// Selects `wanted` from the candidates. If `wanted` is empty, there must be exactly one.
-fn one<'a>(all: BTreeSet<&'a str>, wanted: &str) -> Option<&'a str> {
+pub(super) fn one<'a>(all: BTreeSet<&'a str>, wanted: &str) -> Option<&'a str> {
     match wanted {
         "" if all.len() == 1 => all.first().copied(),
         wanted => all.get(wanted).copied(),

@@ -1,5 +1,5 @@
 //! Validation of a Submitter.
-use super::{api_keys, certificates, listeners, networks, quota, scram::ScramVerifier, tenant};
+use super::{api_keys, certificates, listeners, networks, quota, scram::ScramVerifier, service_accounts, tenant};
 use crate::{
     directory,
     document::{FieldError, err, name_is_domain},
@@ -23,11 +23,14 @@ pub(crate) fn check(x: &v1::SubmitterDocument) -> Result<(), FieldError> {
             return err("tokens", "needs 1 to 255 printable characters in each");
         }
     }
+    for entry in &x.service_accounts {
+        service_accounts::check(entry).or_else(|e| err("serviceAccounts", e))?;
+    }
     directory::check_submitter(x)?;
     api_keys::check(x)?;
     tenant::check(x)?;
     // A password is optional if anything else identifies the submitter.
-    let otherwise = [&x.networks, &x.certificates, &x.token_subjects];
+    let otherwise = [&x.networks, &x.certificates, &x.token_subjects, &x.service_accounts];
     let needs_password = x.directory.is_empty()
         && x.api_keys.is_none()
         && x.tenant.is_none()

@@ -6,6 +6,7 @@ use super::{
     quota::Quota,
     scram::{ScramVerifier, Secret},
     senders::{Senders, covers_domain},
+    service_accounts::{Grants, ServiceAccount},
     tenant::Tenants,
     trusted_networks::TrustedNetworks,
 };
@@ -28,6 +29,7 @@ pub struct Submitters {
     pub(super) bulk: BTreeSet<String>,
     trusted_networks: TrustedNetworks,
     credentials: Credentials,
+    service_accounts: Grants,
     pub(super) tenants: Tenants,
     pub(super) api_keys: ApiKeyIndex,
     /// Whether every password, and at least one, has a SCRAM verifier.
@@ -60,6 +62,7 @@ impl Submitters {
                 out.bulk.insert(name.clone());
             }
             out.credentials.add(submitter);
+            out.service_accounts.add(submitter);
             out.api_keys.add(submitter);
             out.tenants.add(submitter);
             for network in &submitter.networks {
@@ -124,7 +127,7 @@ impl Submitters {
 
     /// Whether any submitter can log in with a token.
     pub fn offers_tokens(&self) -> bool {
-        self.credentials.has_tokens()
+        self.credentials.has_tokens() || !self.service_accounts.is_empty()
     }
 
     /// Returns the submitter that a certificate identifies. `wanted` is the name that the client
@@ -136,6 +139,11 @@ impl Submitters {
     /// Like [`Self::with_certificate`], for the subject of a token.
     pub fn with_token(&self, subject: &str, wanted: &str) -> Option<&str> {
         self.credentials.token(subject, wanted)
+    }
+
+    /// Like [`Self::with_certificate`], for the ServiceAccount in a token of the Kubernetes cluster.
+    pub fn with_service_account(&self, account: &ServiceAccount, wanted: &str) -> Option<&str> {
+        self.service_accounts.find(account, wanted)
     }
 
     /// Whether the certificate belongs to any submitter.
@@ -150,6 +158,7 @@ impl Submitters {
             !(s.password_verifier.is_empty()
                 && s.certificates.is_empty()
                 && s.token_subjects.is_empty()
+                && s.service_accounts.is_empty()
                 && s.api_keys.as_ref().is_none_or(|all| all.keys.is_empty()))
         })
     }

@@ -1,4 +1,9 @@
 //! Validation of the trusted networks that identify a submitter.
+use sealane_records::v1::{
+    self,
+    access_rule::{Decision, Listener},
+    document::Kind,
+};
 use sealane_types::Network;
 use std::net::IpAddr;
 
@@ -24,6 +29,20 @@ pub(crate) fn check(text: &str) -> Result<(), String> {
         ));
     }
     Ok(())
+}
+
+/// Whether a document gives submitting clients a right because of their address.
+pub fn trusts_addresses(document: &v1::Document) -> bool {
+    let admits_by_address = |rule: &v1::AccessRule| {
+        matches!(rule.then(), Decision::Accept | Decision::Slow)
+            && rule.listener().any(|listener| listener == Listener::Submission)
+            && !(rule.client.is_empty() && rule.client_name.is_empty())
+    };
+    match &document.kind {
+        Some(Kind::Submitter(submitter)) => !submitter.networks.is_empty(),
+        Some(Kind::Access(access)) => access.rules.iter().any(admits_by_address),
+        _ => false,
+    }
 }
 
 /// Appends /32 or /128 to a bare address.

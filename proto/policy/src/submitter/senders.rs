@@ -120,6 +120,12 @@ impl Submitters {
         self.senders(submitter)?.default_domain.as_ref()
     }
 
+    /// Whether that domain also replaces a sender's host that has no dot. It does not for a submitter that forwards,
+    /// because an outsider's address must not become one of ours.
+    pub fn replaces_bare_host(&self, submitter: &str) -> bool {
+        self.senders(submitter).is_some_and(|s| s.default_domain.is_some() && !s.forwards)
+    }
+
     /// Whether the submitter has `onlyForwards: true`.
     pub fn only_forwards(&self, submitter: &str) -> bool {
         self.senders(submitter).is_some_and(|s| s.only_forwards)

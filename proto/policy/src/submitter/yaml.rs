@@ -54,6 +54,10 @@ pub(crate) struct YamlSubmitter {
     /// docs/configuration.md#logins-with-certificates-and-tokens.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     tokens: Option<Words>,
+    /// The pods of your Kubernetes cluster that log in as this submitter: a namespace such as `shop`, or one of its
+    /// ServiceAccounts such as `shop/web`. See docs/sidecar.md#in-a-pod.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    service_accounts: Option<Words>,
     /// All keys with which programs send as this submitter through the HTTP API. Applying the
     /// document removes those that the list lacks, so `[]` removes all. They do not go on record as
     /// revoked. Default: the stored keys. See docs/api-keys.md.
@@ -71,7 +75,7 @@ pub(crate) struct YamlSubmitter {
     /// subdomains, or `"*"`.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     senders: Words,
-    /// The domain that completes an address such as `root`. See
+    /// The domain that completes an address such as `root`, and replaces a sender's host that has no dot. See
     /// docs/addresses.md#cron-jobs-and-scripts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     default_domain: Option<String>,
@@ -130,6 +134,7 @@ impl YamlSubmitter {
             networks,
             certificates: shown,
             tokens,
+            service_accounts,
             api_keys,
             directory,
             tenant,
@@ -147,9 +152,9 @@ impl YamlSubmitter {
             egress,
         } = self;
 
-        let [networks, shown, token_subjects] =
-            [networks, shown, tokens].map(|known| known.map(Words::into_texts).unwrap_or_default());
-        let known = [&networks, &shown, &token_subjects];
+        let [networks, shown, token_subjects, service_accounts] =
+            [networks, shown, tokens, service_accounts].map(|known| known.map(Words::into_texts).unwrap_or_default());
+        let known = [&networks, &shown, &token_subjects, &service_accounts];
         let directory = directory.map(|name| name.0).unwrap_or_default();
         let is_known = known.iter().any(|known| !known.is_empty()) || !directory.is_empty() || tenant.is_some();
         let password_verifier = match (password, password_verifier) {
@@ -165,7 +170,7 @@ impl YamlSubmitter {
             (None, None) => {
                 return wrong(
                     "password",
-                    "is missing: give password, passwordVerifier, networks, certificates, tokens or apiKeys",
+                    "is missing: give password, passwordVerifier, networks, certificates, tokens, serviceAccounts or apiKeys",
                 );
             }
             _ => return wrong("password", "give either password or passwordVerifier"),
@@ -192,6 +197,7 @@ impl YamlSubmitter {
             networks: networks.iter().map(|n| with_prefix(n)).collect(),
             certificates: shown.iter().map(|c| certificates::stored(c)).collect(),
             token_subjects,
+            service_accounts,
             api_keys: api_keys::stored(api_keys)?,
             directory,
             tenant: tenant.map(|t| t.into_wire().map(Box::new)).transpose()?,
@@ -209,6 +215,7 @@ impl YamlSubmitter {
             networks: (!x.networks.is_empty()).then(|| Words::of(&x.networks)),
             certificates: (!x.certificates.is_empty()).then(|| Words::of(&x.certificates)),
             tokens: (!x.token_subjects.is_empty()).then(|| Words::of(&x.token_subjects)),
+            service_accounts: (!x.service_accounts.is_empty()).then(|| Words::of(&x.service_accounts)),
             api_keys: api_keys::readable(x),
             directory: (!x.directory.is_empty()).then(|| Word(x.directory.clone())),
             tenant: x.tenant.as_ref().map(|t| Box::new(YamlTenant::readable(t))),

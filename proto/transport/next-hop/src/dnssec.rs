@@ -80,6 +80,10 @@ impl LocalValidation {
 }
 
 impl Sources {
+    pub(crate) fn search_list(&self) -> Vec<String> {
+        self.servers.search_list()
+    }
+
     /// Sets up the name servers. Where this process validates, it starts tasks on the current
     /// runtime, which end when the result is dropped.
     fn open(

@@ -80,6 +80,10 @@ impl Configuration {
         Self { config, options, timeout }
     }
 
+    pub(super) fn search_list(&self) -> Vec<String> {
+        self.config.search().iter().map(crate::dns::name_to_string).collect()
+    }
+
     pub(super) fn addresses(&self) -> Vec<IpAddr> {
         self.config.name_servers().iter().map(|server| server.ip).collect()
     }

@@ -1,5 +1,6 @@
 //! The resolver of a relay node.
 mod clients;
+mod completions;
 mod dane;
 mod keys;
 mod records;
@@ -15,6 +16,7 @@ use super::{
     exchange::{self, Exchange, Exchanges},
     sts::{Mode, StsPolicies, StsPolicy, StsProblems},
 };
+use completions::Completions;
 use futures_util::future::join_all;
 use hickory_resolver::net::NetError;
 use sealane_tls_policy::{self as table, MxSecurity};
@@ -150,6 +152,7 @@ pub struct Resolver {
     dns: Dns,
     guard: AddressGuard,
     options: ResolverOptions,
+    completions: Completions,
 }
 
 impl std::fmt::Debug for Resolver {
@@ -163,7 +166,7 @@ impl Resolver {
     /// or `require` it must be called inside a runtime, on which it starts its tasks.
     pub fn new(options: ResolverOptions) -> Result<Self, NetError> {
         let guard = AddressGuard { allow_private: options.allow_private };
-        Ok(Self { dns: Dns::open(&options)?, guard, options })
+        Ok(Self { dns: Dns::open(&options)?, guard, options, completions: Completions::default() })
     }
 
     /// Ignores `/etc/hosts`, for a caller that wants to see what other machines see.
@@ -181,6 +184,12 @@ impl Resolver {
     /// Returns why no answer can be secure, or `None` if answers are validated.
     pub async fn why_not_validated(&self) -> Option<String> {
         self.dns.current().why_not_validated().await
+    }
+
+    /// Returns each host of a route that a search domain has recently completed although it has a dot, with the name
+    /// that was found. The search domains of a Kubernetes cluster do not count.
+    pub fn completed_hosts(&self) -> Vec<(String, String)> {
+        self.completions.list()
     }
 
     /// Reports that no host met the domain's MTA-STS policy, so that a newer one is looked for.
@@ -250,6 +259,9 @@ impl Resolver {
                 ResolveError::Temporary("the host of the route has no address".into())
             }
         })?;
+        if let Some(queried) = found.value.names.last() {
+            self.completions.note(&route.host, queried, &self.dns.current().search_list());
+        }
         let (addresses, evidence) = self.route_evidence(found.value, port, until).await;
         let addresses = addresses.into_iter().take(MAX_ADDRESSES);
         let hops: Vec<Hop> = addresses.map(|ip| hop(&route.host, ip)).collect();

@@ -204,6 +204,7 @@ fn client(lease: &Lease, arrival: &v1::EntryRecord) -> Client {
         public_certificate: Default::default(),
         submitter: Some(lease.envelope.submitter.clone()).filter(|name| !name.is_empty()),
         user: (!arrival.user.is_empty()).then(user),
+        workload: None,
         by_network: arrival.is_by_network(),
         pickup: None,
     }

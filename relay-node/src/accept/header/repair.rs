@@ -1,5 +1,5 @@
 //! Decides which fields of a submitter's own mail count as missing, and writes the From field that it then lacks.
-use crate::accept::checks::completed_author;
+use crate::accept::checks::{completed_author, with_host_replaced};
 use sealane_message::{Field, Fields, Line, VALUED_FIELDS, author};
 use sealane_types::DomainName;
 
@@ -52,7 +52,8 @@ impl FieldRepair {
     }
 
     fn is_usable(&self, field: &Field<'_>) -> bool {
-        let completes = |domain| field.is("From") && completed_author(&field.text(), domain).is_some();
+        let completed = |domain| completed_author(&field.text(), domain).or(with_host_replaced(&field.text(), domain));
+        let completes = |domain| field.is("From") && completed(domain).is_some();
         field.has_usable_value() || self.default_domain.as_ref().is_some_and(completes)
     }
 

@@ -14,7 +14,7 @@ use sealane_types::TlsFacts;
 use std::io;
 use tokio::{
     net::TcpStream,
-    time::{Instant, timeout},
+    time::{Instant, timeout_at},
 };
 use tokio_rustls::TlsAcceptor;
 
@@ -61,10 +61,15 @@ impl Connection {
         };
         let is_local = self.peer.ip().to_canonical().is_loopback() && !self.hidden;
         let config = if is_local { for_local_client(config, self.context.identity.clone()) } else { config.clone() };
-        let accept = TlsAcceptor::from(config).accept(ReadAhead::new(tcp));
-        let accepted = timeout(self.context.limits.handshake_timeout.0, accept).await;
-        // A load balancer's health check connects and closes at once. Do not record it as a client
-        // that failed at TLS.
+        let deadline = Instant::now() + self.context.limits.handshake_timeout.0;
+        // A load balancer's health check connects, and closes or resets the connection without a byte.
+        if self.listener.is_implicit_tls()
+            && matches!(timeout_at(deadline, tcp.peek(&mut [0])).await, Ok(Ok(0) | Err(_)))
+        {
+            return Err(Disconnect::Closed);
+        }
+        let accepted = timeout_at(deadline, TlsAcceptor::from(config).accept(ReadAhead::new(tcp))).await;
+        // Other checks leave during the handshake. Do not record them as clients that failed at TLS.
         let is_probe = self.listener.is_implicit_tls()
             && matches!(&accepted, Ok(Err(e)) if e.kind() == io::ErrorKind::UnexpectedEof);
         let why = match accepted {

@@ -1,4 +1,4 @@
-//! Ends a session whose password may have left the policy since it logged in.
+//! Ends a session whose password or ServiceAccount may have left the policy since it logged in.
 use super::Connection;
 use crate::accept::Refused;
 use sealane_policy::PolicySnapshot;
@@ -38,5 +38,18 @@ impl Connection {
             return Ok(());
         }
         Err(Refused::password_changed())
+    }
+
+    /// Fails if the Submitter no longer names the ServiceAccount that has logged in. Another one may name it now.
+    pub(super) fn check_workload(&self) -> Result<(), Refused> {
+        let (Some(account), Some(name)) = (&self.login.workload, self.session.submitter()) else {
+            return Ok(());
+        };
+        match self.context.policy() {
+            Some(policy) if policy.submitters().with_service_account(account, name).is_none() => {
+                Err(Refused::grant_changed())
+            }
+            _ => Ok(()),
+        }
     }
 }

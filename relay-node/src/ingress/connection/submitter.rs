@@ -39,7 +39,8 @@ impl Connection {
     /// Tells the session how to read the addresses of the submitter `name`.
     pub(super) fn announce_submitter(&mut self, policy: &PolicySnapshot, name: &str) {
         let default_domain = policy.submitters().default_domain(name).cloned();
-        self.session.handle(Event::Submitter { default_domain });
+        let replaces_bare_host = policy.submitters().replaces_bare_host(name);
+        self.session.handle(Event::Submitter { default_domain, replaces_bare_host });
     }
 }
 

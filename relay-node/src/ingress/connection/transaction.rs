@@ -17,7 +17,7 @@ use tokio::time::Instant;
 
 impl Connection {
     pub(super) async fn mail(&mut self, path: ReversePath, parameters: MailParameters) -> Verdict {
-        if let Err(refused) = self.check_passwords() {
+        if let Err(refused) = self.check_passwords().and_then(|()| self.check_workload()) {
             return self.refuse(refused);
         }
         let acceptor = self.context.acceptor.clone();
@@ -136,6 +136,7 @@ impl Connection {
                 public_certificate: self.public_certificate.clone(),
                 submitter: submitter.map(str::to_owned),
                 user: self.user.clone(),
+                workload: self.login.workload.as_ref().map(ToString::to_string),
                 by_network,
                 pickup: None,
             })

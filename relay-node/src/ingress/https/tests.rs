@@ -37,6 +37,7 @@ async fn start() -> Fixture {
         router: crate::ingress::web::router(receiver, None),
         api: None,
         proxies: vec!["127.0.0.0/8".parse().unwrap()],
+        ignores_addresses: false,
         max_connections: 10,
         per_address: PerAddress::except_loopback(1),
         handshake_timeout: Duration::from_secs(30),

@@ -147,6 +147,11 @@ async fn cron_mail_gets_the_default_domain_in_its_envelope_and_in_from() {
     assert_eq!(envelope.recipients[0].mailbox, "root@served.example");
     let expected = "From: root@served.example (Cron Daemon)\r\nTo: root\r\n\r\nx\r\n";
     assert!(content.ends_with(expected), "{content}");
+
+    assert_eq!(client.mail("root@shop_1", "root", b"From: Shop <root@shop_1>\r\n\r\nx\r\n").await.0, 250);
+    let (envelope, _, content) = last(&relay);
+    assert_eq!(envelope.reverse_path, "root@served.example");
+    assert!(content.ends_with("From: Shop <root@served.example>\r\n\r\nx\r\n"), "{content}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

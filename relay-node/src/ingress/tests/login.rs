@@ -119,6 +119,7 @@ async fn a_certificate_or_a_token_logs_in_the_submitter_that_the_policy_names() 
         "issuers": [
             { "issuer": "https://login.example", "audience": "webmail", "keys": jwks },
             { "issuer": "https://login.example", "audience": "mail", "keys": jwks },
+            { "issuer": "https://cluster.example", "audience": "mail", "keys": jwks, "serviceAccounts": true },
         ],
     });
     let login = serde_json::from_value(login).unwrap();
@@ -145,10 +146,10 @@ async fn a_certificate_or_a_token_logs_in_the_submitter_that_the_policy_names() 
     assert_eq!(client.say(&eve).await, 535);
     assert_eq!(client.say("AUTH EXTERNAL =").await, 235);
 
-    let token = |user: &str, end: i64| {
+    let signed = |user: &str, issuer: &str, subject: &str, end: i64| {
         let end = jiff::Timestamp::now().as_second() + end;
         let claims = serde_json::json!({
-            "iss": "https://login.example", "aud": "mail", "sub": "42", "exp": end,
+            "iss": issuer, "aud": "mail", "sub": subject, "exp": end,
             "email": "Ann@Firm.example",
         });
         let [header, claims] =
@@ -160,6 +161,7 @@ async fn a_certificate_or_a_token_logs_in_the_submitter_that_the_policy_names() 
         let message = format!("user={user}\u{1}auth=Bearer {token}\u{1}\u{1}");
         format!("AUTH XOAUTH2 {}", BASE64.encode(message.as_bytes()))
     };
+    let token = |user: &str, end| signed(user, "https://login.example", "42", end);
     let (mut client, offered) = greeted(&relay, plain.clone()).await;
     assert_eq!(offered, "PLAIN LOGIN OAUTHBEARER XOAUTH2");
     assert_eq!(client.say(&token("alice", -600)).await, 334, "it hears why");
@@ -171,6 +173,27 @@ async fn a_certificate_or_a_token_logs_in_the_submitter_that_the_policy_names() 
         let (mut client, _) = greeted(&relay, plain.clone()).await;
         assert_eq!(client.say(&token(user, 600)).await, 235, "{user}");
     }
+
+    // A ServiceAccount counts only from the cluster's issuer, whose tokens count for nothing else.
+    let grant = |entry: &str| {
+        relay.policy.send_replace(alice(|s| {
+            s.token_subjects = vec!["42".into()];
+            s.service_accounts = vec![entry.into()];
+        }))
+    };
+    grant("shop");
+    let web = "system:serviceaccount:shop:web";
+    for (issuer, subject) in [("https://login.example", web), ("https://cluster.example", "42")] {
+        let (mut client, _) = greeted(&relay, plain.clone()).await;
+        assert_eq!(client.say(&signed("", issuer, subject, 600)).await, 334, "{issuer}");
+    }
+    let (mut client, _) = greeted(&relay, plain).await;
+    assert_eq!(client.say(&signed("", "https://cluster.example", web, 600)).await, 235);
+    assert_eq!(client.mail("alice@own.example", "bob@far.example", &body(100)).await.0, 250);
+    let entry = relay.kept.lock().unwrap().pop().unwrap().0.entry.unwrap();
+    assert_eq!((&*entry.submitter, &*entry.user, entry.is_workload), ("alice", "shop/web", true));
+    grant("shop/billing");
+    assert_eq!(client.say("MAIL FROM:<alice@own.example>").await, 421);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -145,3 +145,29 @@ async fn a_proxy_header_from_an_untrusted_address_is_never_read() {
     let (peer, _) = relay.brings(client).await;
     assert!(peer.starts_with("127.0.0.1:"), "{peer}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_listener_takes_the_proxys_network_without_a_header_and_ignores_health_checks() {
+    let relay = trusting_with(&["127.0.0.0/8"], |_, config| {
+        config.listeners.proxy_protocol_on = vec![crate::config::ListenerName::Mx];
+    })
+    .await;
+    relay.brings(behind(relay.mx, VERSION_2).await).await;
+    drop(TcpStream::connect(relay.submissions).await.unwrap());
+    TcpStream::connect(relay.submissions).await.unwrap().set_zero_linger().unwrap();
+    let mut client = relay.encrypt(TcpStream::connect(relay.submissions).await.unwrap()).await;
+    assert_eq!(client.reply().await.0, 220);
+    assert_eq!(relay.figure(r#"sealane_relay_refused_total{listener="submissions",reason="handshake"}"#), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_ignored_address_is_in_no_trusted_network() {
+    for (address, expected) in [("lost", 250), ("ignored", 530)] {
+        let relay = trusting_with(&[], |_, config| config.listeners.client_address = address.parse().unwrap()).await;
+        relay.obey("kind: Submitter\nname: pods\nnetworks: 127.0.0.0/8\nsenders: '*'\n");
+        let mut client = relay.encrypt(TcpStream::connect(relay.submissions).await.unwrap()).await;
+        assert_eq!(client.reply().await.0, 220);
+        assert_eq!(client.say("EHLO pod").await, 250);
+        assert_eq!(client.say("MAIL FROM:<a@own.example>").await, expected, "{address}");
+    }
+}

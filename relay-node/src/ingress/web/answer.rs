@@ -172,6 +172,7 @@ async fn queue(
         public_certificate: Default::default(),
         submitter: None,
         user: None,
+        workload: None,
         by_network: false,
         pickup: Some(Box::new(PickupSession { tx: answering.tx(), domain: answering.address.domain.clone() })),
     });

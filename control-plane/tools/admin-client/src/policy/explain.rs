@@ -4,7 +4,7 @@ use sealane_cluster_admin::Cluster;
 use sealane_policy::{Explanation, FieldError, Given, KeySources, Listener, PolicySnapshot, Question, ReceivedMessage};
 use sealane_policy_check::{LearntKeys, PolicyKeys};
 use sealane_runtime::{blocking, world::now_ms};
-use sealane_types::{DomainName, Mailbox, ReversePath};
+use sealane_types::{DomainName, Mailbox, ReversePath, without_bare_host};
 use sealane_wire::v1;
 use std::net::IpAddr;
 
@@ -55,7 +55,9 @@ pub async fn explain(
     let user = inquiry.user.as_deref();
     let (_, submitter) = snapshot.identify(inquiry.listener, user, inquiry.client);
     let domain = submitter.and_then(|name| snapshot.submitters().default_domain(name));
-    let (from, to) = addresses(&inquiry.from, &inquiry.to, domain)?;
+    let replaces_host = submitter.is_some_and(|name| snapshot.submitters().replaces_bare_host(name));
+    let from = without_bare_host(bare(&inquiry.from)).filter(|name| replaces_host && !name.is_empty());
+    let (from, to) = addresses(from.unwrap_or(&inquiry.from), &inquiry.to, domain)?;
     let question = Question {
         from,
         author: inquiry.author,

@@ -104,6 +104,8 @@ pub enum Event {
     Submitter {
         /// The domain for an address such as `root`. Without one, such an address is refused.
         default_domain: Option<DomainName>,
+        /// Whether that domain also replaces a sender's host that has no dot.
+        replaces_bare_host: bool,
     },
     /// Offer these mechanisms in addition to PLAIN and LOGIN. Send this after TLS is established,
     /// because a handshake resets it.

@@ -67,6 +67,7 @@ pub struct ServerSession {
     needs_qualified_addresses: bool,
     /// The domain that completes an address without one.
     default_domain: Option<DomainName>,
+    replaces_bare_host: bool,
     sender: Option<ReversePath>,
     /// Whether the current transaction uses SMTPUTF8, which allows non-ASCII addresses.
     utf8: bool,
@@ -112,6 +113,7 @@ impl ServerSession {
         Self {
             needs_qualified_addresses: config.listener.needs_auth(),
             default_domain: None,
+            replaces_bare_host: false,
             config,
             state: State::Command,
             input: BytesMut::new(),
@@ -289,10 +291,11 @@ impl ServerSession {
                     self.network_submitter = Some(name);
                 }
             }
-            Event::Submitter { default_domain } => {
+            Event::Submitter { default_domain, replaces_bare_host } => {
                 if self.tls.is_some() {
                     self.needs_qualified_addresses = true;
                     self.default_domain = default_domain;
+                    self.replaces_bare_host = replaces_bare_host;
                 }
             }
             Event::Mechanisms(offered) => {

@@ -30,6 +30,7 @@ pub(crate) fn check(submitter: &v1::SubmitterDocument) -> Result<(), FieldError>
     }
     if !(submitter.password_verifier.is_empty()
         && submitter.token_subjects.is_empty()
+        && submitter.service_accounts.is_empty()
         && submitter.directory.is_empty())
         || submitter.api_keys.as_ref().is_some_and(|all| !all.keys.is_empty())
     {

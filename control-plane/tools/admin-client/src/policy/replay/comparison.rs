@@ -46,6 +46,7 @@ fn logins(documents: &[v1::Document]) -> BTreeMap<&String, BTreeSet<(&str, &str)
             .iter()
             .map(|name| ("certificates", &**name))
             .chain(s.token_subjects.iter().map(|name| ("tokens", &**name)))
+            .chain(s.service_accounts.iter().map(|name| ("serviceAccounts", &**name)))
             .chain(keys.map(|key| ("apiKeys", &*key.id)))
             .chain((!s.directory.is_empty()).then_some(("directory", &*s.directory)))
             .chain((!s.password_verifier.is_empty()).then_some(("password", "")));

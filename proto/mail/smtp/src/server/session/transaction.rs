@@ -26,7 +26,8 @@ impl ServerSession {
             return self.error(503, (5, 5, 1), "Sender given already");
         }
         let default_domain = self.default_domain.as_ref();
-        let (path, parameters) = match syntax::mail(argument, self.brackets(), default_domain) {
+        let (path, parameters) = match syntax::mail(argument, self.brackets(), default_domain, self.replaces_bare_host)
+        {
             Ok(m) => m,
             Err(r) => return self.refuse(&r),
         };

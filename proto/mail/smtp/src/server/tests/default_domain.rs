@@ -3,7 +3,8 @@ use super::*;
 use sealane_types::DomainName;
 
 fn submitter(default_domain: Option<&str>) -> Event {
-    Event::Submitter { default_domain: default_domain.map(|name| DomainName::parse(name).unwrap()) }
+    let default_domain = default_domain.map(|name| DomainName::parse(name).unwrap());
+    Event::Submitter { default_domain, replaces_bare_host: true }
 }
 
 #[test]
@@ -25,6 +26,24 @@ fn the_default_domain_completes_only_addresses_without_a_domain() {
     ];
     p.asked.retain(|asked| asked.starts_with("MAIL") || asked.starts_with("RCPT"));
     assert_eq!(p.asked, expected);
+}
+
+#[test]
+fn the_default_domain_replaces_only_a_senders_host_that_has_no_dot() {
+    for (given, expected) in [
+        ("root@3f2a9c1b", Some("root@clinic.example")),
+        ("www-data@shop_web_1", Some("www-data@clinic.example")),
+        ("root@localhost", Some("root@clinic.example")),
+        ("root@host.example", Some("root@host.example")),
+        ("root@[10.0.0.1]", Some("root@[10.0.0.1]")),
+        ("@host", None),
+        ("ceo@bank.example@host", None),
+    ] {
+        let mut p = Peer::authenticated();
+        p.session.handle(submitter(Some("clinic.example")));
+        p.send(format!("MAIL FROM:<{given}>\r\n"));
+        assert_eq!(p.asked.iter().find_map(|asked| asked.strip_prefix("MAIL ")), expected, "{given}");
+    }
 }
 
 #[test]
