@@ -42,4 +42,6 @@ LABEL org.opencontainers.image.title="Sealane" \
 COPY --from=build /out/ /
 ENV PATH=/usr/local/bin
 USER 65532:65532
-CMD ["/usr/local/bin/sealane", "--help"]
+HEALTHCHECK --interval=10s --start-period=60s CMD ["/usr/local/bin/sealane", "container", "--health"]
+# Without the variables of a site, this prints the help.
+CMD ["/usr/local/bin/sealane", "container"]

@@ -56,6 +56,7 @@
 #                                 some; not part of the gate
 #   make image                    the container image as an OCI archive, and the kubectl plugin, in target/image; needs
 #                                 no Docker engine
+#   make test-container           that image as one site and with compose.yaml, under Debian's Docker engine; as root
 #   make dist                     a release in target/dist, from one build: package, image, chart, archive of the
 #                                 programs, manual, SBOM and checksums
 #   make test-archive             a first mail from that archive, by an ordinary user of a minimal Debian; as root
@@ -118,7 +119,7 @@ SITE_PACKAGES := postfix-ldap postfix-lmdb postfix-cdb opendmarc spamd python3-m
 
 # containerd only where there is none: it comes in more than one package.
 NODE_PACKAGES := runc containernetworking-plugins conntrack iptables iproute2 openssl procps python3 python3-yaml \
-  skopeo docker-registry curl jq sudo lua5.1 lua-dkjson python3-aiosmtpd python3-dkim python3-dnspython
+  skopeo docker-registry tcpdump curl jq sudo lua5.1 lua-dkjson python3-aiosmtpd python3-dkim python3-dnspython
 
 BENCH := $(TARGET)/release/sealane-bench
 
@@ -288,6 +289,11 @@ release-of = $(if $(BINARIES),@.ci/check-packable "$(BINARIES)",$(RELEASE) $(1))
 image: packages-run
 	$(call release-of,$(PRODUCT) --bin operator --bin sealane-probe)
 	@.ci/image "$(PACKED)" "$(TARGET)/image"
+
+.PHONY: test-container
+test-container: image
+	@tests/scripts/install-packages runc iproute2 curl python3-pytest python3-aiosmtpd $(if $(shell command -v containerd),,containerd)
+	@tests/release/container/run "$(TARGET)/image/sealane.tar" $(if $(TESTS),-k "$(TESTS)")
 
 deb: packages-dist
 	$(call release-of,$(PRODUCT))

@@ -49,6 +49,7 @@ mod route_hosts;
 mod s3;
 mod secrets;
 mod sendmail;
+mod sidecar;
 mod slips;
 mod statements;
 mod surroundings;

@@ -117,6 +117,14 @@ impl Client {
         Self::greet(Self::over(stream)?).await
     }
 
+    /// Like [`Self::starttls`], on an open connection.
+    ///
+    /// # Errors
+    /// As for [`Self::starttls`].
+    pub async fn starttls_on(stream: TcpStream) -> Result<(Self, Reply)> {
+        Self::greet(Self::over(stream)?).await
+    }
+
     async fn greet(mut client: Self) -> Result<(Self, Reply)> {
         client.expect(220).await?;
         client.command("EHLO client.example").await?;
@@ -131,7 +139,14 @@ impl Client {
     /// # Errors
     /// When a step gets an unexpected reply.
     pub async fn implicit_tls(address: SocketAddr) -> Result<(Self, Reply)> {
-        let stream = timeout(Duration::from_secs(5), TcpStream::connect(address)).await??;
+        Self::implicit_tls_on(timeout(Duration::from_secs(5), TcpStream::connect(address)).await??).await
+    }
+
+    /// Like [`Self::implicit_tls`], on an open connection.
+    ///
+    /// # Errors
+    /// As for [`Self::implicit_tls`].
+    pub async fn implicit_tls_on(stream: TcpStream) -> Result<(Self, Reply)> {
         stream.set_nodelay(true)?;
         let mut client = Self { stream: BufReader::new(handshake(stream).await?), timeout: REPLY_TIMEOUT };
         client.expect(220).await?;

@@ -9,7 +9,7 @@ use crate::{Cli, Format, Output, UsageError};
 use clap::Subcommand;
 use operate::{audit, backup, cluster, console, doctor, events, message, node, notices, queue, restore};
 use protect_and_prove::{certified, content, encryption, keys, pki, proof, statement, tls, trace};
-use receive_and_send::{api_key, dkim, dmarc, explain, policy, sendmail, suppression, webhook};
+use receive_and_send::{api_key, dkim, dmarc, explain, policy, sendmail, sidecar, suppression, webhook};
 use start::{certificate, context, dns, import, roles, setup};
 use std::{io::IsTerminal, path::PathBuf};
 
@@ -31,6 +31,9 @@ pub(crate) enum Command {
     /// It installs the timers, adds `healing` and `systemRoots` to the configuration files, and restarts the services
     /// if those have changed. Run it on each machine, first on the one with the CA. Running it again does no harm.
     Automate(setup::automation::AutomateArgs),
+    /// Run a whole site in one container. This is the default command of the image.
+    #[command(after_help = setup::container::VARIABLES)]
+    Container(setup::container::ContainerArgs),
     /// Translate the configuration of Postfix into a policy.
     #[command(subcommand)]
     Import(import::ImportCommand),
@@ -95,6 +98,14 @@ pub(crate) enum Command {
     /// Send a message from standard input, as /usr/sbin/sendmail does for cron and PHP.
     #[command(long_about = sealane_sendmail::USAGE)]
     Sendmail(sendmail::SendmailArgs),
+    /// Take mail on localhost from programs without TLS, and pass it to a relay over TLS with a login.
+    ///
+    /// It listens only on loopback addresses, and every program that reaches them sends with its login.
+    /// It has no spool: each reply is the relay's own. Its files are read again for each connection.
+    ///
+    ///   sealane sidecar --relay mx.example.org --user app --password-file /etc/app/mail-password
+    #[command(verbatim_doc_comment)]
+    Sidecar(sidecar::SidecarArgs),
     /// Manage DKIM signing keys.
     #[command(subcommand)]
     Dkim(dkim::DkimCommand),
@@ -180,6 +191,8 @@ pub(crate) async fn run(mut cli: Cli) -> anyhow::Result<()> {
             | Command::Import(_)
             | Command::Notices(notices::NoticesCommand::Run(_) | notices::NoticesCommand::Install(_))
             | Command::Sendmail(_)
+            | Command::Sidecar(_)
+            | Command::Container(_)
             | Command::Proof(_)
             | Command::Statement(statement::StatementArgs { command: Some(_), .. })
             | Command::Console(console::ConsoleArgs { config: Some(_), .. })
@@ -221,6 +234,8 @@ pub(crate) async fn run(mut cli: Cli) -> anyhow::Result<()> {
         Command::Events(args) => Box::pin(events::run(&args, &cli.connection, chosen)).await,
         Command::Explain(c) => Box::pin(explain::run(c, &cli.connection, output)).await,
         Command::Sendmail(args) => std::process::exit(sendmail::run(&args).await.into()),
+        Command::Sidecar(args) => Box::pin(sidecar::run(args)).await,
+        Command::Container(args) => Box::pin(setup::container::run(args)).await,
         Command::Audit(args) => audit::run(&args, &cli.connection, output).await,
         Command::Policy(c) => policy::run(c, &cli.connection, chosen, output).await,
         Command::Content(c) => match content::run(&c, chosen, output) {

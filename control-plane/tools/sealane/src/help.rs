@@ -3,8 +3,8 @@ use clap::Command;
 
 /// The headings, each with the names of its commands. A command that is missing here is not listed.
 const GROUPS: [(&str, &str); 5] = [
-    ("Start", "setup join automate import context whoami certificate dns"),
-    ("Receive and send", "policy dkim dmarc api-key webhook suppression explain sendmail"),
+    ("Start", "setup join automate container import context whoami certificate dns"),
+    ("Receive and send", "policy dkim dmarc api-key webhook suppression explain sendmail sidecar"),
     ("Protect and prove", "pki tls keys content encryption trace proof certified statement"),
     ("Operate", "doctor notices cluster node queue message events audit console backup restore"),
     ("Reference", "completion man"),

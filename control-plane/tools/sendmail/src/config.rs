@@ -146,7 +146,7 @@ impl TryFrom<String> for Domain {
 /// A relay's `host` or `host:port`. An IPv6 address is written in brackets.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
-pub(crate) struct RelayAddress {
+pub struct RelayAddress {
     pub(crate) host: String,
     pub(crate) port: u16,
 }

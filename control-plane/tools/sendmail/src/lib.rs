@@ -5,8 +5,9 @@
 //!     └───────── no socket, as in a container ──compose──────┘
 //! ```
 //!
-//! The entry point is [`run`]. `compose` makes all decisions about a message, and does no I/O. This is not
-//! a mail server: it has no mailboxes, looks up no MX record, and talks only to the configured relays.
+//! The entry point is [`run`]. `compose` makes all decisions about a message, and does no I/O. [`sidecar`] offers the
+//! same connection to programs that speak SMTP without TLS. This is not a mail server: it has no mailboxes, looks
+//! up no MX record, and talks only to the configured relays.
 //!
 //! - `sendmail` has no privileges, and the service trusts nothing that it sends. The kernel names the user.
 //! - The service replies only after the message and its directory entry have been synced.
@@ -29,6 +30,7 @@ mod protocol;
 mod relay;
 mod service;
 mod session;
+pub mod sidecar;
 mod spool;
 
 pub use backlog::{Backlog, SpoolState, Spooled, backlog};

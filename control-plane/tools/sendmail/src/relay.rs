@@ -1,11 +1,13 @@
 //! Drives the SMTP client session on a connection to a relay.
 use crate::{
-    config::{Config, Credentials, RelayAddress, Tls},
+    config::{Config, RelayAddress, Tls},
     envelope::{Message, Origin, describe},
 };
 use bytes::BytesMut;
 use sealane_runtime::server_trust::{OWN_RELAY_NAME, Roots, ServerTrust, server_name, use_system_roots};
-use sealane_smtp::client::{Action, ClientConfig, ClientSession, DotStuffer, Failure, PeerKind, RecipientOutcome};
+use sealane_smtp::client::{
+    Action, ClientConfig, ClientSession, DotStuffer, Failure, Login, PeerKind, RecipientOutcome,
+};
 use std::{io, net::IpAddr, path::PathBuf, sync::Arc, time::Duration};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
@@ -17,7 +19,7 @@ use tokio_rustls::TlsConnector;
 const PIECE_BYTES: usize = 256 << 10;
 const QUIT_TIMEOUT: Duration = Duration::from_secs(2);
 
-trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+pub(crate) trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
 /// A session with a relay whose certificate has been verified.
@@ -42,7 +44,8 @@ impl Connection {
         use_system_roots(config.system_roots);
         let mut reasons = Vec::new();
         for relay in &config.relays {
-            match Box::pin(Self::open_one(config, login, hostname, relay)).await {
+            let login = login.map(|credentials| credentials.login());
+            match Box::pin(Self::open_one(relay, &config.tls, login, hostname, config.limits.timeout.0)).await {
                 Ok(connection) => return Ok(connection),
                 Err(error) => reasons.push(format!("{relay}: {error}")),
             }
@@ -50,16 +53,16 @@ impl Connection {
         Err(reasons.join("; "))
     }
 
-    async fn open_one(
-        config: &Config,
-        login: Option<&Credentials>,
-        hostname: &str,
+    pub(crate) async fn open_one(
         relay: &RelayAddress,
+        tls: &Tls,
+        login: Option<Login>,
+        hostname: &str,
+        timeout: Duration,
     ) -> io::Result<Self> {
-        let timeout = config.limits.timeout.0;
         let tcp = within(timeout, TcpStream::connect((&*relay.host, relay.port))).await?;
         tcp.set_nodelay(true)?;
-        let (trust, name) = requirement(&config.tls, relay, tcp.peer_addr()?.ip()).await?;
+        let (trust, name) = requirement(tls, relay, tcp.peer_addr()?.ip()).await?;
         let tls = TlsConnector::from(trust.client_config());
         let name = server_name(name).ok_or(io::ErrorKind::InvalidInput)?;
         let secure = async |stream: Box<dyn Stream>| -> io::Result<Box<dyn Stream>> {
@@ -72,7 +75,7 @@ impl Connection {
                 hostname: hostname.to_owned(),
                 implicit_tls: relay.has_implicit_tls(),
                 peer: PeerKind::Submission,
-                login: login.map(|c| Arc::new(c.login())),
+                login: login.map(Arc::new),
             }),
             stream: if relay.has_implicit_tls() { secure(Box::new(tcp)).await? } else { Box::new(tcp) },
             timeout,
@@ -90,6 +93,11 @@ impl Connection {
                 }
             }
         }
+    }
+
+    /// Returns the encrypted stream, on which the relay awaits the next command.
+    pub(crate) fn into_stream(self) -> Box<dyn Stream> {
+        self.stream
     }
 
     /// Whether another message can be submitted.

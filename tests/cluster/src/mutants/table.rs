@@ -74,8 +74,8 @@ const FORWARDER: &[Catcher] =
 /// idempotency keys and events, M33 the return of redundancy, M34 to M36 the plan of a message,
 /// M37 to M39 who may do what, M40 the mail that we write, M41 decrypted mail, M42 and M43
 /// missing links, M44 tenants, M45 damaged content, M46 to M49 required encryption, M50 a stale policy,
-/// M51 and M52 the spool of `sendmail`, M53 to M56 the mail of a forwarder, and M57 to M61 that of a tenant.
-pub(super) const MUTANTS: [Mutant; 61] = [
+/// M51 and M52 the spool of `sendmail`, M53 to M56 the mail of a forwarder, M57 to M61 that of a tenant, and M62 the sidecar.
+pub(super) const MUTANTS: [Mutant; 62] = [
     Mutant {
         name: "M1",
         breaks: "250 is said before the entry is committed",
@@ -430,5 +430,10 @@ pub(super) const MUTANTS: [Mutant; 61] = [
         name: "M61",
         breaks: "a provider's root vouches for any name",
         caught_by: &[test("relay_node", "auth::provider_cas::tests::a_providers_root_counts_only_for_its_mail_hosts")],
+    },
+    Mutant {
+        name: "M62",
+        breaks: "the sidecar takes plaintext on an address that is not loopback",
+        caught_by: &[test("sealane_sendmail", "sidecar::tests::only_a_loopback_address_is_served")],
     },
 ];

@@ -17,11 +17,13 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Parser;
 use sealane_local::sink::{Counts, Received, Sink, SinkConfig, check_trace};
 use sealane_local::smtp::Client;
-use tokio::net::lookup_host;
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 /// The pause between attempts.
 const PAUSE: Duration = Duration::from_secs(1);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause between looks at the sink.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -29,9 +31,18 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 #[derive(Parser, Debug)]
 #[command(version)]
 struct Cli {
-    /// The relay's MX listener, host:port.
+    /// The relay's listener, host:port.
     #[arg(long)]
     relay: String,
+    /// Begin with the TLS handshake, as on port 465.
+    #[arg(long)]
+    implicit_tls: bool,
+    /// Log in with this password, under the name of the recipient.
+    #[arg(long, env = "SEALANE_PROBE_PASSWORD", hide_env_values = true)]
+    password: Option<String>,
+    /// Begin every second attempt with a PROXY header, for a relay that may take this machine for a proxy.
+    #[arg(long)]
+    may_be_proxy: bool,
     /// Recipient and sender address. The relay's policy must route it to the probe's listener.
     #[arg(long)]
     to: String,
@@ -66,7 +77,9 @@ async fn probe(cli: &Cli) -> Result<()> {
     let token = format!("{:032x}", rand::random::<u128>());
     let message = message(&token, &cli.to);
     let mut last = String::new();
-    while let Err(error) = submit(&cli.relay, &cli.to, &message).await {
+    let mut as_proxy = cli.may_be_proxy;
+    while let Err(error) = submit(cli, as_proxy, &message).await {
+        as_proxy = cli.may_be_proxy && !as_proxy;
         let why = format!("{error:#}");
         if why != last {
             println!("not taken yet: {why}");
@@ -104,14 +117,22 @@ fn message(token: &str, address: &str) -> String {
     )
 }
 
-/// Submits `message` from and to `address`. The error says why the relay has not accepted it.
-async fn submit(relay: &str, address: &str, message: &str) -> Result<()> {
+/// Submits `message` from and to the probe's address. The error says why the relay has not accepted it.
+async fn submit(cli: &Cli, as_proxy: bool, message: &str) -> Result<()> {
+    let (relay, address) = (&cli.relay, &cli.to);
     let connecting = async {
-        let server = lookup_host(relay).await?.next();
-        Client::starttls(server.context("it has no address")?).await
+        let mut stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(relay)).await??;
+        if as_proxy {
+            stream.write_all(b"PROXY UNKNOWN\r\n").await?;
+        }
+        if cli.implicit_tls { Client::implicit_tls_on(stream).await } else { Client::starttls_on(stream).await }
     };
     let connected = connecting.await;
     let (mut client, _) = connected.with_context(|| format!("connecting to {relay}"))?;
+    if let Some(password) = &cli.password {
+        let reply = client.auth_plain(address, password).await?;
+        ensure!(reply.code == 235, "{reply}");
+    }
     let to = [address.to_owned()];
     let reply = client.transaction(address, &to, message.as_bytes()).await?;
     ensure!(reply.code == 250, "{reply}");
@@ -159,15 +180,14 @@ mod tests {
         listener.local_addr().unwrap()
     }
 
+    fn cli(relay: SocketAddr, listen: &str, timeout: &str) -> Cli {
+        let relay = format!("--relay={relay}");
+        Cli::parse_from(["probe", &relay, "--to=probe@helm-test.invalid", "--listen", listen, "--timeout", timeout])
+    }
+
     #[tokio::test]
     async fn an_unreachable_relay_is_an_error_with_its_cause() {
-        let nobody = free_address();
-        let cli = Cli {
-            relay: nobody.to_string(),
-            to: "probe@helm-test.invalid".to_owned(),
-            listen: SocketAddr::from(([127, 0, 0, 1], 0)),
-            timeout: 0,
-        };
+        let cli = cli(free_address(), "127.0.0.1:0", "0");
         let error = probe(&cli).await.unwrap_err().to_string();
         assert!(error.contains("did not take it") && error.contains("connecting"), "{error}");
     }
@@ -177,7 +197,7 @@ mod tests {
     #[tokio::test]
     async fn a_message_that_bypassed_the_relay_is_detected() {
         let here = free_address();
-        let cli = Cli { relay: here.to_string(), to: "probe@helm-test.invalid".to_owned(), listen: here, timeout: 20 };
+        let cli = cli(here, &here.to_string(), "20");
         let error = probe(&cli).await.unwrap_err().to_string();
         assert!(error.contains("damaged"), "{error}");
     }

@@ -5,5 +5,6 @@ pub(crate) mod dmarc;
 pub(crate) mod explain;
 pub(crate) mod policy;
 pub(crate) mod sendmail;
+pub(crate) mod sidecar;
 pub(crate) mod suppression;
 pub(crate) mod webhook;

@@ -65,6 +65,8 @@ fn needs_cluster(command: &Command) -> bool {
             | Command::Join(_)
             | Command::Import(_)
             | Command::Sendmail(_)
+            | Command::Sidecar(_)
+            | Command::Container(_)
             | Command::Console(crate::commands::operate::console::ConsoleArgs { config: Some(_), .. })
             | Command::Context(_)
             | Command::Completion { .. }

@@ -41,6 +41,8 @@ pub(crate) enum PolicyCommand {
     #[command(verbatim_doc_comment)]
     Explain(Box<explain::ExplainArgs>),
     /// Validate files as `apply` does, try their Expectations, and warn about likely mistakes. Works offline.
+    ///
+    /// It also takes Kubernetes manifests with RelayPolicies: helm template … | sealane policy lint -
     #[command(mut_group("Files", |files| files.required(true)))]
     Lint {
         #[command(flatten)]

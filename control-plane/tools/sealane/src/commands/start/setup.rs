@@ -5,6 +5,7 @@ pub(crate) mod automation;
 mod backups;
 mod comments;
 mod config_edit;
+pub(crate) mod container;
 mod dovecot;
 mod files;
 mod first_policy;
@@ -37,7 +38,7 @@ use crate::{
     Connection, Output, UsageError,
     commands::{
         operate::{backup::saved_machine, doctor},
-        protect_and_prove::pki::{CertificateAndKey, Subject},
+        protect_and_prove::pki::CertificateAndKey,
         receive_and_send::policy::{apply::warn, current},
     },
     local_config,
@@ -57,7 +58,7 @@ use rand::Rng;
 use restore::SavedMachine;
 use rustls::{client::verify_server_name, server::ParsedCertificate};
 use sealane_dns_records::{Purpose, Record};
-use sealane_runtime::{identity::Role, pem::PemFile, server_trust::server_name};
+use sealane_runtime::{pem::PemFile, server_trust::server_name};
 use sealane_types::DomainName;
 use sealane_wire::v1;
 use shared_settings::SharedSettings;
@@ -207,11 +208,13 @@ fn random_text(length: usize) -> String {
 
 fn first_policy(args: &SetupArgs, machine: &Machine, domains: Vec<String>, tenant: Option<Tenant>) -> FirstPolicy {
     FirstPolicy {
+        only_sends: false,
         domains,
         route: args.route.clone(),
         tenant,
         letters: args.organisation.field(),
         submitter: args.submitter.clone(),
+        default_domain: None,
         has_dovecot: args.dovecot,
         mta_sts_mx: machine.acme.as_ref().map(|_| machine.hostname.clone()),
         certified_name: Some(machine.hostname.clone())
@@ -246,15 +249,7 @@ fn bootstrap_files(
     own_policy: Option<&PolicyFile>,
     postfix: Option<&Postfix>,
 ) -> anyhow::Result<Vec<FileSet>> {
-    let issued = |stem: String, owner, subject: Subject| plan::issued(&site.root, &stem, owner, subject);
-    let control = machine.control_name();
-    let relay = machine.relay_name();
-    let mut parts = Vec::from(plan::authority(&site.root, machine.hostname.clone()));
-    parts.push(issued(format!("{PKI}/admin"), Owner::Root, plan::subject("admin", Role::Admin)));
-    let subject = plan::subject(&control, Role::Control);
-    parts.push(issued(format!("/etc/sealane/{control}"), Owner::Control, subject));
-    let subject = plan::subject(&relay, Role::Relay);
-    parts.push(issued(format!("/etc/sealane/{relay}"), Owner::Relay, subject));
+    let mut parts = machine.first_identities(&site.root);
     parts.extend(match (&args.certificate, &machine.acme) {
         (Some(certificate), _) => {
             let pair = public_pair(certificate, args.certificate_key.as_deref().or(key), &machine.hostname)?;
@@ -263,7 +258,7 @@ fn bootstrap_files(
         (None, Some(acme)) => acme.ca_file(),
         (None, None) => Some(plan::self_signed(&machine.hostname)),
     });
-    parts.extend(machine.encrypts.then(|| volume_key::part(&site.root)));
+    parts.extend(machine.encrypts.then(|| volume_key::part(&site.root, machine.data)));
     parts.extend(machine.configurations());
     if !args.restore.is_given() {
         parts.extend(args.policy.is_none().then(|| policy_file(policy.clone(), postfix.cloned(), site.acts())));
@@ -392,6 +387,7 @@ async fn install(
         v6: addresses.iter().any(|a| a.is_ipv6() && is_public(a)),
         acme: args.acme.settings(&domains)?,
         listeners: Listeners::All,
+        data: plan::DATA,
         shared: SharedSettings::default(),
     };
     let mut unpacked = Vec::new();

@@ -91,7 +91,7 @@ fn command() -> clap::Command {
     for id in ["context", "control", "cert", "key", "ca"] {
         command = command.mut_arg(id, |arg| arg.env(None));
     }
-    for name in ["setup", "join", "automate", "context", "sendmail", "completion", "man"] {
+    for name in ["setup", "join", "automate", "container", "context", "sendmail", "sidecar", "completion", "man"] {
         command = command.mut_subcommand(name, |subcommand| subcommand.hide(true));
     }
     help::grouped(command)

@@ -10,7 +10,7 @@ use std::{
 
 /// A program, and the account under which its service runs.
 pub(crate) type Program = (&'static str, &'static str);
-pub(super) const CONTROL_PLANE: Program = ("control-plane", "sealane-control");
+pub(crate) const CONTROL_PLANE: Program = ("control-plane", "sealane-control");
 pub(crate) const RELAY_NODE: Program = ("relay-node", "sealane-relay");
 
 /// Returns the command that runs a program with `config`, under the account of its service if that is possible.

@@ -140,7 +140,7 @@ pub(crate) async fn run(output: Output) -> anyhow::Result<()> {
 }
 
 pub(crate) async fn renew() -> anyhow::Result<Report> {
-    ensure!(machine::is_root(), "run this as root: it writes to /etc/sealane");
+    ensure!(machine::is_root() || machine::owns(CONFIG), "run this as root: it writes to /etc/sealane");
     ensure!(now_ms() > EARLIEST_MS, "this machine's clock shows {}: correct it first", date(now_ms()));
     let folder =
         File::open("/etc/sealane").context("/etc/sealane: run this on a machine from sealane setup or join")?;

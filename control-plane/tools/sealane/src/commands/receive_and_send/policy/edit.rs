@@ -17,7 +17,12 @@ use std::{
 pub(super) fn lint(files: &Files, output: Output) -> anyhow::Result<()> {
     let now = now_ms() / 1000;
     let file = files.label();
-    let drafts = crate::input::all(files.read()?.into_iter().map(|(name, text)| {
+    let mut hints = Vec::new();
+    let drafts = crate::input::all(files.read()?.into_iter().map(|(name, mut text)| {
+        if let Some(extract) = sealane_policy::relay_policy::extract(&text, &name)? {
+            hints.extend(extract.warnings);
+            text = extract.policy.into_bytes();
+        }
         let draft = Draft::parse(&text, &name)?;
         crate::input::all(draft.documents().iter().enumerate().map(|(n, document)| {
             Ok(sealane_policy_check::check(document, &[], now).map_err(|e| PolicyError::about(&text, &name, n, &e))?)
@@ -27,7 +32,7 @@ pub(super) fn lint(files: &Files, output: Output) -> anyhow::Result<()> {
     let draft = Draft::join(drafts)?.context("no file is given")?;
     let documents = draft.documents();
     sealane_policy::check_size([], documents, &[]).with_context(|| file.clone())?;
-    let mut hints = draft.warnings();
+    hints.extend(draft.warnings());
     let tried = try_cases(documents, now).with_context(|| file.clone());
     if tried.is_err() {
         hints.iter().for_each(|hint| eprintln!("{hint}"));

@@ -55,7 +55,7 @@ impl Files {
 
 /// Returns the policy files in a folder by name, without hidden ones such as those of editors. Any other path
 /// stands for itself.
-pub(super) fn names(folder: &str) -> anyhow::Result<Vec<String>> {
+pub(crate) fn names(folder: &str) -> anyhow::Result<Vec<String>> {
     if folder == "-" || !Path::new(folder).is_dir() {
         return Ok(vec![folder.to_owned()]);
     }

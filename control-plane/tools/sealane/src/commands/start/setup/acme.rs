@@ -13,7 +13,7 @@ const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 /// Where setup puts the CA of a private directory.
 const CA_PATH: &str = "/etc/sealane/acme-ca.crt";
 
-#[derive(Args, Debug)]
+#[derive(Args, Debug, Default)]
 pub(super) struct AcmeArgs {
     /// Obtain and renew the certificate by ACME, and serve an MTA-STS policy for each domain. This
     /// needs port 443, and agrees to the CA's terms of service. EMAIL is the account's contact.
@@ -29,6 +29,11 @@ pub(super) struct AcmeArgs {
 }
 
 impl AcmeArgs {
+    /// Returns the options for Let's Encrypt with this contact, or those without ACME.
+    pub(super) fn with_contact(email: Option<String>) -> Self {
+        Self { acme: email.map(Some), ..Self::default() }
+    }
+
     pub(super) fn is_given(&self) -> bool {
         self.acme.is_some()
     }

@@ -57,10 +57,14 @@ pub(super) fn is_wanted(files: &Files) -> bool {
     files.exists(SWITCH) || !files.exists(CONFIG)
 }
 
+pub(super) fn switch() -> FileSet {
+    let text = format!("While this file exists, {TIMER} renews this machine's identities: see docs/renewal.md.\n");
+    FileSet::text(Target::open(SWITCH), text)
+}
+
 /// Returns the files of the timer for renewals.
 pub(super) fn files(site: &InstallTarget, programs: Option<&Path>) -> anyhow::Result<Vec<FileSet>> {
-    let text = format!("While this file exists, {TIMER} renews this machine's identities: see docs/renewal.md.\n");
-    let mut parts = vec![FileSet::text(Target::open(SWITCH), text)];
+    let mut parts = vec![switch()];
     parts.extend(site.timer_units(UNITS, programs)?);
     Ok(parts)
 }

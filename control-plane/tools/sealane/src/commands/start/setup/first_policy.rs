@@ -17,11 +17,16 @@ pub(crate) struct FirstPolicy {
     pub(crate) domains: Vec<String>,
     /// The mailbox server that receives mail for the domains: a host, or the path of a socket.
     pub(crate) route: Option<String>,
+    /// Whether the site only sends from the domains, so that they get no Domain documents.
+    pub(super) only_sends: bool,
     /// The tenant that keeps the mailboxes. It decides the route.
     pub(super) tenant: Option<Tenant>,
     /// The field `letters` of the Domain documents, or nothing.
     pub(super) letters: String,
+    /// The first Submitter. If this is empty, there is none.
     pub(crate) submitter: String,
+    /// Its `defaultDomain`.
+    pub(super) default_domain: Option<String>,
     /// Whether Dovecot's users can log in.
     pub(super) has_dovecot: bool,
     /// The MX host of the domains' MTA-STS policies, if they get one.
@@ -59,6 +64,10 @@ pub(super) fn no_open_relay() -> String {
 }
 
 impl FirstPolicy {
+    fn served(&self) -> &[String] {
+        if self.only_sends { &[] } else { &self.domains }
+    }
+
     /// Returns those fields of the Domain documents in [`Self::text`] that DNS records depend on.
     pub(crate) fn domain_documents(&self) -> Vec<v1::Document> {
         let mta_sts = self.mta_sts_mx.as_ref().map(|mx| v1::MtaSts {
@@ -74,20 +83,22 @@ impl FirstPolicy {
                 ..Default::default()
             })),
         };
-        self.domains.iter().map(document).collect()
+        self.served().iter().map(document).collect()
     }
 
     /// Returns the policy, with the safe values as far as the `probes` of its route allow them.
     pub(super) fn text(&self, password: &str, probes: &Probes) -> String {
-        let mut text: String = self.domains.iter().map(|domain| self.domain(domain, probes)).collect();
+        let mut text: String = self.served().iter().map(|domain| self.domain(domain, probes)).collect();
         let senders: Vec<String> = self.domains.iter().map(|d| format!("@{d}")).collect();
-        text += &format!(
-            "kind: Submitter\nname: {}\n{PASSWORD_PREFIX}{}\nsenders: {}\n\
-             from: strict\n",
-            quoted(&self.submitter),
-            quoted(password),
-            list(&senders)
-        );
+        if !self.submitter.is_empty() {
+            text += &format!(
+                "kind: Submitter\nname: {}\n{PASSWORD_PREFIX}{}\nsenders: {}\nfrom: strict\n",
+                quoted(&self.submitter),
+                quoted(password),
+                list(&senders)
+            );
+            text.extend(self.default_domain.as_deref().map(|domain| format!("defaultDomain: {}\n", quoted(domain))));
+        }
         text.extend(self.has_dovecot.then(dovecot::documents));
         text += &self.expectations();
         text.extend(self.domains.iter().map(|domain| dkim_document(domain, None)));
@@ -136,13 +147,15 @@ impl FirstPolicy {
     }
 
     fn expectations(&self) -> String {
-        let mut text = format!(
-            "{}  # A stolen password cannot send in the name of others.\n  \
-             - {{ submitter: {}, from: someone@elsewhere.example, to: other@elsewhere.example, expect: refused }}\n",
-            no_open_relay(),
-            quoted(&self.submitter)
-        );
-        if let Some(domain) = self.domains.first() {
+        let mut text = no_open_relay();
+        if !self.submitter.is_empty() {
+            text += &format!(
+                "  # A stolen password cannot send in the name of others.\n  \
+                 - {{ submitter: {}, from: someone@elsewhere.example, to: other@elsewhere.example, expect: refused }}\n",
+                quoted(&self.submitter)
+            );
+        }
+        if let Some(domain) = self.served().first() {
             let postmaster = quoted(&format!("postmaster@{domain}"));
             text += &format!(
                 "  # The postmaster can be reached.\n  - {{ {STRANGER}, to: {postmaster}, expect: accepted }}\n"

@@ -375,6 +375,7 @@ mod tests {
     #[test]
     fn a_peer_can_be_added_to_every_generated_address_list() {
         let machine = plan::Machine {
+            data: plan::DATA,
             name: "1".into(),
             hostname: "mx.example.org".into(),
             address: "10.0.0.1".parse().unwrap(),

@@ -111,7 +111,7 @@ fn parts(
         (None, Some(pair)) => Some(plan::given(plan::PUBLIC, Owner::Relay, pair)),
         (None, None) => bail!("this invitation has no certificate: copy the file again"),
     });
-    parts.extend(machine.encrypts.then(|| volume_key::part(&site.root)));
+    parts.extend(machine.encrypts.then(|| volume_key::part(&site.root, machine.data)));
     parts.extend(machine.configurations());
     parts.extend(site.system_parts(machine, programs)?);
     parts.extend(invitation.doctor.as_ref().map(notices::given));
@@ -127,6 +127,7 @@ pub(crate) async fn run(args: JoinArgs, output: Output) -> anyhow::Result<()> {
     let invitation = read(&args.file)?;
     let mut files = Files::below(&site.root)?;
     let machine = Machine {
+        data: plan::DATA,
         name: invitation.name.clone(),
         hostname: invitation.hostname.clone(),
         address: checked_address(args.address.or(invitation.address)),

@@ -99,6 +99,12 @@ pub(crate) fn is_root() -> bool {
     fs::metadata("/proc/self").is_ok_and(|me| me.uid() == 0)
 }
 
+/// Whether this process runs as the owner of `path`.
+pub(crate) fn owns(path: &str) -> bool {
+    let owner = |path| fs::metadata(path).map(|file| file.uid()).ok();
+    owner(path).is_some_and(|uid| owner("/proc/self") == Some(uid))
+}
+
 /// Looks up an account's user id and group id in `etc/passwd` below `root`.
 pub(crate) fn account(root: &Path, name: &str) -> Option<(u32, u32)> {
     find_account(&fs::read_to_string(root.join("etc/passwd")).ok()?, name)

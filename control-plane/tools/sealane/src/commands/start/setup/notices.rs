@@ -87,7 +87,7 @@ pub(super) fn units(site: &InstallTarget, programs: Option<&Path>) -> anyhow::Re
 }
 
 /// Returns the Notices document of a new site. Fails if an address is invalid.
-fn document(to: &[String]) -> anyhow::Result<(String, Vec<v1::Document>)> {
+pub(super) fn document(to: &[String]) -> anyhow::Result<(String, Vec<v1::Document>)> {
     let to = if to.is_empty() { String::new() } else { format!("to: {}", list(to)) };
     let text = format!(
         "# Written by sealane setup. It is applied only once: make changes with sealane policy edit.\nkind: Notices\nname: site\n\

@@ -65,6 +65,8 @@ pub(crate) struct Machine {
     /// The address of the pick-up pages, if the relay serves them.
     pub(crate) pickup_url: Option<String>,
     pub(crate) listeners: Listeners,
+    /// The folder of its volume.
+    pub(crate) data: &'static str,
     /// The further settings, from the administrator or from another machine.
     pub(crate) shared: SharedSettings,
 }
@@ -148,11 +150,12 @@ impl Machine {
         let encryption = self.encrypts.then(volume_key::configuration).unwrap_or_default();
         format!(
             "# Written by sealane. docs/configuration.md describes every field.\nname: {}\nlisten: \"{}\"\n\
-             # Where the other machines reach this one.\nadvertise: \"{}\"\ndataDir: {DATA}\nhostname: {}\n\
+             # Where the other machines reach this one.\nadvertise: \"{}\"\ndataDir: {}\nhostname: {}\n\
              metricsListen: \"127.0.0.1:{CONTROL_METRICS}\"\n{}{}{encryption}",
             quoted(&name),
             self.wildcard_address(PORT),
             self.advertised(),
+            self.data,
             quoted(&self.hostname),
             self.cluster(),
             Self::identity(&name)
@@ -191,6 +194,17 @@ impl Machine {
             list(&self.control_addresses()),
             Self::identity(&name)
         ) + &self.shared.relay_node.lines(self.switches(OTHER_FIELDS))
+    }
+
+    /// Returns the files of a new CA, and of the identities that it issues for the administrator and both nodes.
+    pub(super) fn first_identities(&self, root: &Path) -> Vec<FileSet> {
+        let of_node =
+            |name: String, owner, role| issued(root, &format!("/etc/sealane/{name}"), owner, subject(&name, role));
+        let mut parts = Vec::from(authority(root, self.hostname.clone()));
+        parts.push(issued(root, &format!("{PKI}/admin"), Owner::Root, subject("admin", Role::Admin)));
+        parts.push(of_node(self.control_name(), Owner::Control, Role::Control));
+        parts.push(of_node(self.relay_name(), Owner::Relay, Role::Relay));
+        parts
     }
 
     pub(crate) fn configurations(&self) -> [FileSet; 2] {

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 /// The policy file with the providers.
 pub(super) const POLICY: &str = "/etc/sealane/providers.yaml";
-const TEXT: &str = include_str!("../../../../providers.yaml");
+pub(super) const TEXT: &str = include_str!("../../../../providers.yaml");
 
 pub(super) fn file() -> FileSet {
     FileSet::text(Target::open(POLICY), TEXT.to_owned())

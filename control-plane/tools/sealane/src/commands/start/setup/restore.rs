@@ -207,6 +207,7 @@ mod tests {
             let members = (1..=count).map(|port| format!("127.0.0.1:{port}")).collect();
             let saved = v1::SavedMachine { files: files.clone(), members };
             let mut machine = Machine {
+                data: crate::commands::start::setup::plan::DATA,
                 name: "1".into(),
                 hostname: "h".into(),
                 address: [127, 0, 0, 1].into(),

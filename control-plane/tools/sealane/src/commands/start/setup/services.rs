@@ -35,7 +35,7 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    fn address(self) -> SocketAddr {
+    pub(super) fn address(self) -> SocketAddr {
         SocketAddr::from((Ipv4Addr::LOCALHOST, self.metrics))
     }
 }

@@ -25,12 +25,12 @@ pub(crate) fn is_wanted(files: &Files, by_default: bool) -> bool {
 }
 
 /// Returns the key file. It is never made for a volume that is encrypted already.
-pub(crate) fn part(root: &Path) -> FileSet {
-    let data_key = root.join(DATA.trim_start_matches('/')).join("KEY");
+pub(crate) fn part(root: &Path, data: &'static str) -> FileSet {
+    let data_key = root.join(data.trim_start_matches('/')).join("KEY");
     FileSet::secret(vec![Target::secret(PATH, Owner::Control)], move || {
         anyhow::ensure!(
             !data_key.exists(),
-            "{PATH} is missing, and a new key would not open the encrypted volume {DATA}: put it back from your copy"
+            "{PATH} is missing, and a new key would not open the encrypted volume {data}: put it back from your copy"
         );
         let key = data_encoding::HEXLOWER.encode(&rand::random::<[u8; 32]>());
         Ok(vec![key + "\n"])
@@ -62,12 +62,12 @@ mod tests {
     fn the_lost_key_of_an_encrypted_volume_is_not_made_again() {
         let root = tempfile::tempdir().unwrap();
         let mut files = Files::below(root.path()).unwrap();
-        files.write(vec![part(root.path())], false).unwrap();
+        files.write(vec![part(root.path(), DATA)], false).unwrap();
         write(&mut files, CONFIG, configuration());
         write(&mut files, "/var/lib/sealane/KEY", String::new());
         std::fs::remove_file(files.real(PATH)).unwrap();
         assert!(is_wanted(&files, false));
-        let refused = files.write(vec![part(root.path())], false).unwrap_err();
+        let refused = files.write(vec![part(root.path(), DATA)], false).unwrap_err();
         assert!(refused.to_string().contains("put it back"), "{refused}");
         assert!(!files.exists(PATH));
     }
