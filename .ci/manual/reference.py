@@ -1,5 +1,5 @@
 #!/usr/bin/python3 -B
-"""Generates docs/reference from the built programs and the source, or checks that it is current.
+"""Generates docs/reference and the fields in the chart's schema from the programs and the source, or checks them.
 
 Unit tests keep two of its inputs current: the schemas of the configuration, and the snapshots of the CRDs.
 """
@@ -13,6 +13,7 @@ from difflib import unified_diff
 from functools import partial
 from pathlib import Path
 
+import chart_schema
 import commands
 import metrics
 from fields import FieldTables
@@ -20,6 +21,7 @@ from markup import heading_link
 from pages import ROOT, tracked_files
 
 FOLDER = ROOT / "docs/reference"
+VALUES_SCHEMA = "../../charts/sealane/values.schema.json"
 NOTICE = "<!-- Generated from the code by `make reference`. Do not edit. -->"
 
 
@@ -52,11 +54,22 @@ def resources_page() -> Iterator[str]:
 
 These are the fields of the resources that describe a cluster [on Kubernetes](../kubernetes.md). The documents in a
 RelayPolicy have the fields of the [policy](policy.md), and `config` has those of the [configuration](configuration.md)."""
+    yield from FieldTables({}).page(resource_schemas())
+
+
+def resource_schemas() -> dict[str, chart_schema.Schema]:
     roots = {}
     for snapshot in sorted(ROOT.glob("operator/crd/tests/snapshots/golden__*.snap")):
         spec = json.loads(snapshot.read_text("utf-8").partition("\n---\n")[2])["spec"]
         roots[spec["names"]["kind"]] = spec["versions"][0]["schema"]["openAPIV3Schema"]
-    yield from FieldTables({}).page(roots)
+    return roots
+
+
+def values_schema(policy_schema: str) -> str:
+    programs = {"relay": "relay-node", "controlPlane": "control-plane", "console": "console"}
+    configurations = {part: json.loads((FOLDER / f"{name}.schema.json").read_bytes()) for part, name in programs.items()}
+    text = (FOLDER / VALUES_SCHEMA).read_text("utf-8")
+    return chart_schema.updated(text, resource_schemas()["RelayCluster"], configurations, json.loads(policy_schema))
 
 
 def commands_page(programs: Path) -> Iterator[str]:
@@ -91,6 +104,7 @@ def generate(programs: Path) -> dict[str, str]:
         "commands.md": markdown(commands_page(programs)),
         "resources.md": markdown(resources_page()),
         "metrics.md": markdown(metrics_page()),
+        VALUES_SCHEMA: values_schema(schema),
     }
 
 

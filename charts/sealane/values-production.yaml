@@ -18,6 +18,7 @@ cluster:
       expose:
         type: LoadBalancer
         clientAddress: Local
+        refuseTrustByAddress: true # takes effect if you change clientAddress to Lost
       bodyBudget: 1GiB
       drainSeconds: 120
       autoscaling: { minReplicas: 3, maxReplicas: 12, targetCPUPercent: 60 }

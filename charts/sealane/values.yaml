@@ -18,6 +18,12 @@ image:
 # and group 65532. Platform: the pods name no ids, so that OpenShift can assign them.
 runAs: Fixed
 
+# Labels for the objects of this chart, except extraObjects, and for the pods of the relay nodes and the control plane.
+# The labels under app.kubernetes.io that the chart sets itself keep their values.
+commonLabels: {}
+# Further objects of the release, such as ExternalSecrets. Each is a mapping or a text, and is rendered as a template.
+extraObjects: []
+
 operator:
   # The number of operator pods. One is active, and the others wait for its Lease. Set 0 if the operator of another
   # release manages this release's RelayCluster.
@@ -86,11 +92,14 @@ cluster:
   enabled: false
   name: mail
   annotations: {}
-  # See `kubectl explain relaycluster.spec`. relay.hostname and relay.certificate are required. The image
+  # See `kubectl explain relaycluster.spec`. relay.hostname is required. The image
   # defaults to the chart's. Omit relay.replicas if kubectl scale or a HorizontalPodAutoscaler will change it.
   spec:
     relay:
       hostname: ""
+      # Lets pods log in with the token of their ServiceAccount: see docs/sidecar.md.
+      # serviceAccountLogin: true
+      # Without a certificate, the operator issues one that only your own applications can be made to trust.
       certificate:
         secretName: ""
         # In place of secretName, and with listeners.https:
@@ -173,7 +182,7 @@ test:
   enabled: true
   domain: helm-test.invalid
   timeoutSeconds: 120
-  # The address to which the test sends. Default: the MX listener of the RelayCluster's Service.
+  # The address to which the test sends. Default: the first of the Service's ports 25, 587 and 465 that is on.
   relay: ""
   # The host and port at which relay nodes reach the test pod. Default: a Service created for the test.
   host: ""

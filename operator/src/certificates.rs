@@ -7,6 +7,7 @@
 mod draft;
 mod issue;
 mod read;
+mod service;
 mod user;
 mod withdraw;
 
@@ -26,7 +27,7 @@ use sealane_plan::{
         self, AuthorityFacts, CertFacts, CertInput, CertPlan, CertState, IdentityFacts, ServerCertFacts, Trust,
         Workload, WorkloadRole, workloads_of,
     },
-    names,
+    names, service_certificate,
 };
 use std::collections::BTreeMap;
 
@@ -70,6 +71,8 @@ impl Secrets {
 pub(crate) struct Certificates {
     pub(crate) plan: CertPlan,
     pub(crate) public: ServerCertFacts,
+    /// The CA of the certificate that the operator issues for the SMTP Service, in PEM.
+    pub(crate) service_ca: Option<String>,
 }
 
 /// Reads the Secrets that every pass needs. cert-manager's Secrets are read later, once the plan
@@ -79,7 +82,8 @@ pub(crate) async fn secrets(context: &Context, valid: &ValidCluster) -> Result<S
     let mut secrets = Secrets::default();
     let public = valid.spec().relay.certificate.secret_name.clone();
     let own = [n.ca(), n.control_identity(), n.relay_identity(), n.operator_identity()];
-    for name in own.into_iter().chain(public) {
+    let issued = service_certificate::is_wanted(valid).then(|| [n.smtp_ca(), n.smtp_certificate()]);
+    for name in own.into_iter().chain(public).chain(issued.into_iter().flatten()) {
         fetch(context, n, &mut secrets, name).await?;
     }
     Ok(secrets)
@@ -129,7 +133,13 @@ pub(crate) async fn ensure(
                 draft.apply_action(action, now)?;
             }
             draft.trust(&plan.trusted);
-            write(context, cluster, valid, &secrets, draft).await
+            write(context, cluster, valid, &secrets, draft).await?;
+            for (name, secret) in service::renewals(valid, &secrets, now)? {
+                put(context, valid, secrets.0.get(&name), &secret).await?;
+                context.events.completed(cluster, "IssueCertificates", "CertificatesIssued", name.clone()).await;
+                secrets.0.insert(name, secret);
+            }
+            Ok::<_, Failure>(())
         }
         .await;
         if let Err(failure) = written {
@@ -138,7 +148,9 @@ pub(crate) async fn ensure(
         }
     }
     let public = public(valid, &secrets);
-    Ok((Certificates { plan, public }, unwritten))
+    let service_ca =
+        secrets.value(&valid.names().smtp_ca(), CERTIFICATE).map(|pem| String::from_utf8_lossy(pem).into());
+    Ok((Certificates { plan, public, service_ca }, unwritten))
 }
 
 /// Returns the distinct CAs found in all the Secrets.
@@ -206,7 +218,7 @@ fn trusted(secrets: &Secrets, ca: &str) -> Vec<Trust> {
 
 fn public(valid: &ValidCluster, secrets: &Secrets) -> ServerCertFacts {
     let relay = &valid.spec().relay;
-    let Some(name) = &relay.certificate.secret_name else {
+    let Some(name) = &service_certificate::default_secret(valid) else {
         return ServerCertFacts::Acme;
     };
     if !secrets.0.contains_key(name) {
@@ -225,26 +237,9 @@ async fn write(
     secrets: &Secrets,
     draft: Draft<'_>,
 ) -> Result<(), Failure> {
-    let api: Api<Secret> = Api::namespaced(context.client.clone(), valid.names().namespace());
     let made = draft.made().to_vec();
     for (name, wanted) in draft.secrets(valid) {
-        let old = secrets.0.get(&name);
-        if old.is_some_and(|o| draft::is_same(o, &wanted)) {
-            continue;
-        }
-        let post = PostParams { field_manager: Some(crate::events::CONTROLLER.to_owned()), ..PostParams::default() };
-        if let Some(old) = old.filter(|o| !o.labels().contains_key(names::CLUSTER_LABEL)) {
-            return Err(Failure::NameTaken {
-                kind: "Secret".to_owned(),
-                name: old.name_any(),
-                cluster: valid.names().cluster().to_owned(),
-            });
-        }
-        let written = match old {
-            None => api.create(&post, &wanted).await,
-            Some(_) => api.replace(&name, &post, &wanted).await,
-        };
-        written.map_err(Failure::api(format!("write Secret {name}")))?;
+        put(context, valid, secrets.0.get(&name), &wanted).await?;
     }
     for (kind, _) in &made {
         context.metrics.certificate(kind);
@@ -255,4 +250,21 @@ async fn write(
         context.events.completed(cluster, "IssueCertificates", "CertificatesIssued", note).await;
     }
     Ok(())
+}
+
+/// Creates a Secret, or replaces the `old` one if that is ours and differs.
+async fn put(context: &Context, valid: &ValidCluster, old: Option<&Secret>, wanted: &Secret) -> Result<(), Failure> {
+    let api: Api<Secret> = Api::namespaced(context.client.clone(), valid.names().namespace());
+    let post = PostParams { field_manager: Some(crate::events::CONTROLLER.to_owned()), ..PostParams::default() };
+    let name = wanted.name_any();
+    let written = match old {
+        Some(old) if draft::is_same(old, wanted) => return Ok(()),
+        Some(old) if !old.labels().contains_key(names::CLUSTER_LABEL) => {
+            let cluster = valid.names().cluster().to_owned();
+            return Err(Failure::NameTaken { kind: "Secret".to_owned(), name, cluster });
+        }
+        Some(_) => api.replace(&name, &post, wanted).await,
+        None => api.create(&post, wanted).await,
+    };
+    written.map(drop).map_err(Failure::api(format!("write Secret {name}")))
 }

@@ -194,6 +194,8 @@ pub(crate) async fn deleted(context: &Context, cluster: &ClusterMeta) -> Result<
         condition::BACKUP_SUCCEEDED,
         condition::RESTORED,
         condition::VOLUME_KEY_READY,
+        condition::ADDRESS_TRUST_SAFE,
+        condition::CA_PUBLISHED,
         condition::ZONE_REDUNDANT,
         condition::CERTIFICATES_READY,
         condition::POLICY_SYNCED,

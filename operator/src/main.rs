@@ -31,6 +31,7 @@ mod policies;
 mod reconcile;
 mod restore;
 mod run;
+mod senders;
 mod status;
 mod users;
 mod volume_key;

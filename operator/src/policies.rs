@@ -22,11 +22,15 @@ use kube::{
 };
 use ownership::Ownership;
 use releases::Selection;
+use sealane_config::relay::ClientAddress;
 use sealane_crd::{PolicyOwnership, RelayCluster, RelayPolicy, RelayPolicyStatus};
 use sealane_plan::{
     conditions::{DesiredCondition, PolicyState},
+    lost_addresses,
     policy::{self, PolicyFault, PolicyInput, Verifiers, readiness},
 };
+use sealane_policy::Password;
+use sealane_runtime::blocking;
 use sealane_wire::v1::{self, document::Kind};
 use std::{
     collections::hash_map::DefaultHasher,
@@ -128,6 +132,9 @@ pub(crate) async fn sync(
         policies.iter().map(|p| PolicyInput { name: p.name_any(), spec: p.spec.clone() }).collect();
     let verifiers = verifiers(context, &namespace, &inputs).await?;
     let mut merged = policy::merge(&inputs, &verifiers);
+    if lost_addresses::client_address(&cluster.spec.relay.expose) == ClientAddress::Ignored {
+        merged.refuse_trust_by_address(&inputs);
+    }
     let is_blocked = incomplete.is_some() || merged.documents.is_none();
     if let Some(control) = control.filter(|_| is_blocked) {
         update_owners(control, Idle::Renew(cluster.spec.policy_ownership)).await;
@@ -137,7 +144,7 @@ pub(crate) async fn sync(
         (None, _, None) => PolicyState::Refused(merged),
         (None, None, _) => PolicyState::Pending { merged, why: why_not.to_owned() },
         (None, Some(control), Some(wanted)) => {
-            match apply_differences(context, cluster, control, &inputs, wanted, extent).await {
+            match apply_differences(context, cluster, control, &inputs, wanted, &merged.passwords, extent).await {
                 Ok(revision) => PolicyState::Live { merged, revision },
                 Err(ApplyError::Invalid { name, fault }) => {
                     merged.add_fault(&name, fault);
@@ -185,6 +192,7 @@ async fn apply_differences(
     control: &ControlPlane,
     inputs: &[PolicyInput],
     wanted: &[v1::Document],
+    passwords: &[Password],
     extent: Extent,
 ) -> Result<u64, ApplyError> {
     // When a release drops the last RelayPolicy, remove only the documents that came from one. An
@@ -198,13 +206,15 @@ async fn apply_differences(
         context.metrics.control_plane_error("Policy/Get");
         e.to_string()
     })?;
+    let mut wanted = wanted.to_vec();
+    blocking::in_place(|| policy::passwords::hash(&mut wanted, passwords, &live.documents, rand::random))?;
     ownership.retain_managed(&mut live.documents);
     if extent == Extent::Submitters {
         let is_submitter = |d: &v1::Document| matches!(d.kind, Some(Kind::Submitter(_)));
         live.documents.retain(is_submitter);
     }
     let mut revision = live.revision;
-    if let Some(change) = policy::difference(&live.documents, wanted) {
+    if let Some(change) = policy::difference(&live.documents, &wanted) {
         if !change.only_secrets {
             ownership.begin_change(&live.documents).await?;
         }

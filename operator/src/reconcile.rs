@@ -6,7 +6,7 @@ use crate::{
     controller::{self, ClusterMeta},
     failure::Failure,
     metrics::Outcome,
-    observe, policies, restore,
+    observe, policies, restore, senders,
     status::{self, StatusInput},
     volume_key,
 };
@@ -164,6 +164,10 @@ async fn reconcile_cluster(
             PolicyState::Pending { merged: Merged::default(), why }
         }
     };
+    let control = seen.control.as_ref().filter(|_| !seen.observed.is_foreign_cluster());
+    let mut optional =
+        Box::pin(senders::follow_policy(context, valid, control, certificates.service_ca.as_deref())).await;
+    optional.push((condition::VOLUME_KEY_READY, key));
     let relays = changed.as_ref().map_or(&seen.observed.relays, |c| &c.relays);
     let input = StatusInput {
         valid,
@@ -175,7 +179,7 @@ async fn reconcile_cluster(
         replies: seen.replies.as_ref(),
         policy: &policy,
     };
-    let status_written = update_status(context, cluster, &input, changed.as_ref(), key).await;
+    let status_written = update_status(context, cluster, &input, changed.as_ref(), optional).await;
     match failed {
         Some(failure) => Err(failure),
         None => status_written.map(|()| next(&plan, &certificates.plan, &policy)),
@@ -233,7 +237,8 @@ async fn change(
 ) -> Result<Changed, Failure> {
     let apis = context.apis().await?;
     let encrypted = has_key || volume_key::create(context, cluster, valid, seen).await?;
-    let input = plan.build_input(valid, apis, encrypted);
+    let token_issuer = senders::token_issuer(context, valid).await?;
+    let input = build::BuildInput { token_issuer: token_issuer.as_ref(), ..plan.build_input(valid, apis, encrypted) };
     let stored = cluster.status.as_ref().map_or(&[][..], |s| &s.conditions);
     let awaits_restore = blocks_clients(valid, seen.observed.relays.is_some(), stored);
     let objects =
@@ -255,13 +260,13 @@ async fn change(
     Ok(Changed { relays, restore })
 }
 
-/// Writes the cluster's status and its condition metrics. `key` is the condition VolumeKeyReady.
+/// Writes the cluster's status and its condition metrics. `optional` has conditions that only some clusters have.
 async fn update_status(
     context: &Context,
     cluster: &RelayCluster,
     seen: &StatusInput<'_>,
     changed: Option<&Changed>,
-    key: Option<DesiredCondition>,
+    optional: Vec<(&'static str, Option<DesiredCondition>)>,
 ) -> Result<(), Failure> {
     let mut new = status::of_cluster(cluster, seen);
     new.console_identity =
@@ -271,7 +276,9 @@ async fn update_status(
         let restored = restore.as_ref().map(|r| r.condition.clone());
         status::set(context, cluster, &mut new, condition::RESTORED, restored);
     }
-    status::set(context, cluster, &mut new, condition::VOLUME_KEY_READY, key);
+    for (type_, wanted) in optional {
+        status::set(context, cluster, &mut new, type_, wanted);
+    }
     backups::report(context, cluster, seen.valid.names(), &mut new).await;
     // The nodes were queried before this pass applied the policy, so their revision may be
     // outdated.

@@ -1542,7 +1542,8 @@ spec:
                     - message: "bodyBudget: write it as 256MiB or 1GiB"
                       rule: self.matches('^[1-9][0-9]{0,14}(B|KiB|MiB|GiB)?$')
                   certificate:
-                    description: "The server certificate for the listeners: from a Secret, or by ACME."
+                    default: {}
+                    description: "The server certificate for the listeners: from a Secret, or by ACME. With neither, the operator issues one from a CA that serves nothing else, which only your own applications can be made to trust."
                     properties:
                       acme:
                         description: >-
@@ -1588,7 +1589,7 @@ spec:
                     type: object
                     x-kubernetes-validations:
                     - message: "certificate: give either secretName or acme"
-                      rule: has(self.secretName) != has(self.acme)
+                      rule: "!(has(self.secretName) && has(self.acme))"
                   config:
                     description: "Additional relay-node configuration, as described in docs/configuration.md: maxMessageSize, login, checks, sessions, delivery, resolver and so on. Fields that the operator sets are rejected here. In place of a file's path, write {secretKeyRef: {name, key}} or {configMapKeyRef: {name, key}}."
                     type: object
@@ -1612,6 +1613,13 @@ spec:
                           type: string
                         description: Annotations of the Service, for the load balancer.
                         type: object
+                      appProtocol:
+                        description: >-
+                          The appProtocol of the Service's ports. A service mesh needs tcp, because an
+                          SMTP server speaks first.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
                       clientAddress:
                         default: Local
                         description: "How the client's IP address is preserved, which SPF, per-address limits and message records depend on. Local: only machines with a relay node accept connections, and the source address is unchanged (externalTrafficPolicy: Local). ProxyProtocol: the load balancer sends the address in a PROXY header. Lost: all clients appear to come from inside the cluster; not allowed with the MX listener."
@@ -1680,6 +1688,23 @@ spec:
                         x-kubernetes-validations:
                         - message: "proxyProtocolFrom: each entry is a range such as 10.0.0.0/8 or 2001:db8::/32, whose host bits are zero"
                           rule: self.all(c, isCIDR(c) && cidr(c) == cidr(c).masked())
+                      proxyProtocolOn:
+                        description: "The listeners to which proxyProtocolFrom applies. Default: all. The others take clients from those ranges without a PROXY header, such as the pods beside a proxy in the cluster."
+                        items:
+                          description: The name of a listener.
+                          enum:
+                          - mx
+                          - submission
+                          - submissions
+                          - smtpsRelay
+                          - https
+                          type: string
+                        maxItems: 5
+                        type: array
+                        x-kubernetes-list-type: atomic
+                      refuseTrustByAddress:
+                        description: "With clientAddress Lost: refuse a RelayPolicy that trusts clients by their address, and let the relay nodes trust no address. Without this, such a policy is only reported."
+                        type: boolean
                       type:
                         default: LoadBalancer
                         description: "LoadBalancer: a Service of that type. NodePort: a port on every Kubernetes node. HostPort: ports 25, 587 and 465 of the machines that run relay nodes, with at most one relay node per machine. ClusterIP: reachable only inside the Kubernetes cluster."
@@ -1938,6 +1963,11 @@ spec:
                         description: "Requests describes the minimum amount of compute resources required. If Requests is omitted for a container, it defaults to Limits if that is explicitly specified, otherwise to an implementation-defined value. Requests cannot exceed Limits. More info: https://kubernetes.io/docs/concepts/configuration/manage-resources-containers/"
                         type: object
                     type: object
+                  serviceAccountLogin:
+                    description: >-
+                      Lets pods log in with a token of their ServiceAccount whose audience is
+                      NAME-smtp.NAMESPACE.svc. A Submitter names them in serviceAccounts. See docs/sidecar.md.
+                    type: boolean
                   tolerations:
                     description: Tolerations of the pods.
                     items:
@@ -1980,7 +2010,6 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                 required:
-                - certificate
                 - hostname
                 type: object
                 x-kubernetes-validations:
@@ -2467,7 +2496,7 @@ spec:
                 description: >-
                   The conditions Ready, Stalled, Available, Progressing, Degraded, QuorumHealthy,
                   ZoneRedundant, CertificatesReady and PolicySynced, and where they apply
-                  VolumeKeyReady, BackupSucceeded and Restored.
+                  VolumeKeyReady, AddressTrustSafe, CaPublished, BackupSucceeded and Restored.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API

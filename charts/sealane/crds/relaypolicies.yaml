@@ -64,7 +64,7 @@ spec:
                   The policy documents, in the format of `sealane policy`. Each has a kind, a
                   name, and the fields described in docs/policy.md.
                 items:
-                  description: "One document. Domain: recipients (any, ask, or a list of local parts), recipientDelimiter, aliases {local part: [mailboxes]}, route {host, port, implicitTls, login}. Submitter: senders, from (any or strict), and passwordVerifierSecretRef or passwordVerifier or networks or tenant {provider, id, secretSecretRef}. Destination: route, tls {level, names, rootsPem, pins}, retry {delays, lifetime, tlsLifetime}, limits {connections, messagesPerConnection, messagesPerMinute, connectionsPerMinute}, utf8Header. Content: from, to, signed, signedInside, encrypted, mimeOnly, trust, otherwise. Protection: sign, encrypt, decrypt, decryptCopiesTo, exempt, algorithms, pickup. UserKey: smime {certificateSecretRef, keySecretRef}, or a list of them. Access, Flow: order, rules. Directory: protocol, url, schema, base, bind {dn, passwordSecretRef}, tls {rootsPem, names, pins}, filters, attributes, deliverTo, maps, userSenders, owners, timeout, cache. Webhook: url or urlSecretRef, secretSecretRef, events, submitters, format, tls {rootsPem, names, pins}. Expectation: cases. Notices: keepBounces, maxBackupAge, gracePeriod. A text may come from a Secret of this namespace: keySecretRef {name, key} stands for the field key."
+                  description: "One document. Domain: recipients (any, ask, or a list of local parts), recipientDelimiter, aliases {local part: [mailboxes]}, route {host, port, implicitTls, login}. Submitter: senders, from (any or strict), and serviceAccounts or passwordSecretRef or passwordVerifierSecretRef or passwordVerifier or networks or tenant {provider, id, secretSecretRef}. Destination: route, tls {level, names, rootsPem, pins}, retry {delays, lifetime, tlsLifetime}, limits {connections, messagesPerConnection, messagesPerMinute, connectionsPerMinute}, utf8Header. Content: from, to, signed, signedInside, encrypted, mimeOnly, trust, otherwise. Protection: sign, encrypt, decrypt, decryptCopiesTo, exempt, algorithms, pickup. UserKey: smime {certificateSecretRef, keySecretRef}, or a list of them. Access, Flow: order, rules. Directory: protocol, url, schema, base, bind {dn, passwordSecretRef}, tls {rootsPem, names, pins}, filters, attributes, deliverTo, maps, userSenders, owners, timeout, cache. Webhook: url or urlSecretRef, secretSecretRef, events, submitters, format, tls {rootsPem, names, pins}. Expectation: cases. Notices: keepBounces, maxBackupAge, gracePeriod. A text may come from a Secret of this namespace: keySecretRef {name, key} stands for the field key."
                   properties:
                     kind:
                       description: "Domain: a domain whose mail is accepted on port 25. Submitter: a user or application that may submit mail. Destination: how mail is delivered to a domain. Content: which mail must be signed or encrypted. Protection: what the relays sign, encrypt and decrypt for a domain. Access: which clients are rejected, throttled or admitted. Flow: which mail is copied, edited, held or routed. Directory: a server that knows recipients or users. Webhook: an HTTP endpoint to which events are posted. Expectation: what must become of some messages."
@@ -92,7 +92,7 @@ spec:
                       description: "Submitter: TLS clients from these networks are authenticated as this submitter without a password. Examples: 10.0.8.0/24, 2001:db8::/32."
                       x-kubernetes-preserve-unknown-fields: true
                     password:
-                      description: Not allowed. Use passwordVerifierSecretRef.
+                      description: Not allowed. Use passwordSecretRef or passwordVerifierSecretRef.
                       maxLength: 1024
                       type: string
                     passwordVerifier:
@@ -204,7 +204,7 @@ spec:
                   x-kubernetes-preserve-unknown-fields: true
                   x-kubernetes-validations:
                   - fieldPath: .password
-                    message: "password: a RelayPolicy takes no password, because it would be visible to anyone who can read the resource or a backup of Kubernetes. Put its argon2id verifier (PHC form) in a Secret and name that with passwordVerifierSecretRef"
+                    message: "password: a RelayPolicy takes no password, because it would be visible to anyone who can read the resource or a backup of Kubernetes. Name a Secret with passwordSecretRef, or one with its argon2id verifier with passwordVerifierSecretRef"
                     reason: FieldValueForbidden
                     rule: "!has(self.password)"
                   - message: "passwordVerifier, passwordVerifierSecretRef: only a Submitter has them"

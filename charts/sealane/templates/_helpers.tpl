@@ -24,11 +24,19 @@
 {{- end -}}
 {{- end -}}
 
+{{/* The value commonLabels, without the labels that the chart and the operator set and select by. */}}
+{{- define "sealane.commonLabels" -}}
+{{ toYaml (omit (.Values.commonLabels | default dict) "helm.sh/chart" "app.kubernetes.io/managed-by" "app.kubernetes.io/part-of" "app.kubernetes.io/version" "app.kubernetes.io/name" "app.kubernetes.io/instance") }}
+{{- end -}}
+
 {{- define "sealane.chartLabels" -}}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 app.kubernetes.io/part-of: sealane
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
+{{- with include "sealane.commonLabels" . | fromYaml }}
+{{ toYaml . }}
+{{- end }}
 {{- end -}}
 
 {{/* Selector labels of the operator's pods. Do not change the name: the NetworkPolicies of RelayClusters admit pods by it. */}}
@@ -64,13 +72,34 @@ seccompProfile: { type: RuntimeDefault }
 {{ list .Values.cluster.name .Values.policies | toJson | sha256sum | trunc 16 }}
 {{- end -}}
 
-{{/* What `helm test` needs: a RelayCluster and RelayPolicies of this release. */}}
-{{- define "sealane.hasTest" -}}
+{{/* The listener that `helm test` uses. It needs a RelayCluster and RelayPolicies of this release. */}}
+{{- define "sealane.testListener" -}}
 {{- if and .Values.test.enabled .Values.cluster.enabled .Values.policies -}}
 {{- $listeners := .Values.cluster.spec.relay.listeners | default dict -}}
-{{- $proxied := eq (dig "expose" "clientAddress" "Local" .Values.cluster.spec.relay) "ProxyProtocol" -}}
-{{- if and (ne (toString (get $listeners "mx")) "false") (or (not $proxied) .Values.test.relay) -}}yes{{- end -}}
+{{- $on := list -}}
+{{- range list "mx" "submission" "submissions" -}}
+{{- if ne (toString (get $listeners .)) "false" }}{{ $on = append $on . }}{{ end -}}
 {{- end -}}
+{{- first $on | default "" -}}
+{{- end -}}
+{{- end -}}
+
+{{/* The documents that trust clients by an address which is lost, as in operator/plan/src/lost_addresses.rs. */}}
+{{- define "sealane.trustedByLostAddress" -}}
+{{- $keys := list -}}
+{{- if and .Values.cluster.enabled (eq (.Values.cluster.spec.relay.expose | default dict).clientAddress "Lost") -}}
+{{- range .Values.policies -}}
+{{- range .documents -}}
+{{- $trusts := and (eq .kind "Submitter") .networks -}}
+{{- range eq .kind "Access" | ternary .rules list -}}
+{{- $admits := regexMatch "^(accept|slow)" (toString .then) -}}
+{{- if and $admits (or .client .clientName) (contains "submission" (toString .listener)) }}{{ $trusts = true }}{{ end -}}
+{{- end -}}
+{{- if $trusts }}{{ $keys = append $keys (printf "%s/%s" .kind .name) }}{{ end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+{{- join ", " $keys -}}
 {{- end -}}
 
 {{- define "sealane.test" -}}

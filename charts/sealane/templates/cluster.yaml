@@ -14,8 +14,20 @@
 {{- if and (eq (.Values.runAs | default "Fixed") "Platform") (not $spec.runAs) }}
 {{- $_ := set $spec "runAs" "Platform" }}
 {{- end }}
-{{- if not $spec.relay.certificate.secretName }}
-{{- $_ := unset $spec.relay.certificate "secretName" }}
+{{- with $spec.relay.certificate }}
+{{- if not .secretName }}
+{{- $_ := unset . "secretName" }}
+{{- end }}
+{{- end }}
+{{- $trusted := include "sealane.trustedByLostAddress" . }}
+{{- if and $trusted $spec.relay.expose.refuseTrustByAddress }}
+{{- fail (printf "%s: trusts clients by their address, which clientAddress Lost hides, and refuseTrustByAddress is set. Let them log in, with serviceAccounts or a password" $trusted) }}
+{{- end }}
+{{- $labels := include "sealane.commonLabels" . | fromYaml }}
+{{- range $part := $labels | empty | ternary list (list "relay" "controlPlane") }}
+{{- $settings := get $spec $part | default dict }}
+{{- $_ := set $settings "podLabels" (merge ($settings.podLabels | default dict) $labels) }}
+{{- $_ := set $spec $part $settings }}
 {{- end }}
 {{- if and .Values.policies .Values.crds.check }}
 {{- $_ := set $spec "policyDigest" (include "sealane.policyDigest" .) }}

@@ -40,7 +40,7 @@ pub use policy::{
     ReleaseRef,
 };
 pub use relay::{
-    Acme, Autoscaling, ClientAddress, Expose, ExposeType, Listeners, NodePorts, PublicCertificate, Relay,
+    Acme, Autoscaling, ClientAddress, Expose, ExposeType, ListenerName, Listeners, NodePorts, PublicCertificate, Relay,
     RelayCertificate,
 };
 pub use restore::{Restore, RestorePhase, RestoreStatus};

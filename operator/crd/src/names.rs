@@ -58,6 +58,10 @@ pub mod condition {
     pub const RESTORED: &str = "Restored";
     /// RelayCluster, only with the Secret NAME-volume-key: it has the key of every volume.
     pub const VOLUME_KEY_READY: &str = "VolumeKeyReady";
+    /// RelayCluster, only with clientAddress Lost: the policy trusts no address that strangers can get.
+    pub const ADDRESS_TRUST_SAFE: &str = "AddressTrustSafe";
+    /// RelayCluster, only if the operator issues a certificate for SMTP: its CA is in every sending namespace.
+    pub const CA_PUBLISHED: &str = "CaPublished";
     /// RelayPolicy: every document is valid.
     pub const VALID: &str = "Valid";
     /// RelayPolicy: another RelayPolicy has a document of the same kind and name.
@@ -124,6 +128,10 @@ pub mod reason {
     pub const NOT_EMPTY: &str = "NotEmpty";
     /// The Secret with the volume key would not open every volume.
     pub const WRONG_KEY: &str = "WrongKey";
+    /// The policy trusts addresses that are lost, and anybody can reach the Service.
+    pub const OPEN_RELAY: &str = "OpenRelay";
+    /// The policy trusts addresses that are lost, but not everybody can reach the Service, or they count for nothing.
+    pub const RESTRICTED: &str = "Restricted";
     /// The relay nodes are running, and accept mail once there is a policy.
     pub const NO_POLICY: &str = "NoPolicy";
     /// No RelayPolicy names this cluster; the policy is managed with `sealane policy`.

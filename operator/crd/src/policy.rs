@@ -92,7 +92,7 @@ pub struct ClusterRef {
 
 /// One document. Domain: recipients (any, ask, or a list of local parts), recipientDelimiter, aliases {local part:
 /// [mailboxes]}, route {host, port, implicitTls, login}. Submitter: senders, from (any or strict), and
-/// passwordVerifierSecretRef or passwordVerifier or networks or tenant {provider, id, secretSecretRef}. Destination:
+/// serviceAccounts or passwordSecretRef or passwordVerifierSecretRef or passwordVerifier or networks or tenant {provider, id, secretSecretRef}. Destination:
 /// route, tls {level, names, rootsPem, pins}, retry {delays, lifetime, tlsLifetime}, limits {connections,
 /// messagesPerConnection, messagesPerMinute, connectionsPerMinute}, utf8Header. Content: from, to, signed,
 /// signedInside, encrypted, mimeOnly, trust, otherwise. Protection: sign, encrypt, decrypt, decryptCopiesTo, exempt,
@@ -106,7 +106,7 @@ pub struct ClusterRef {
     validation = Rule::new("!has(self.password)")
         .message("password: a RelayPolicy takes no password, because it would be visible to anyone who can read the \
                   resource or a backup of Kubernetes. \
-                  Put its argon2id verifier (PHC form) in a Secret and name that with passwordVerifierSecretRef")
+                  Name a Secret with passwordSecretRef, or one with its argon2id verifier with passwordVerifierSecretRef")
         .reason(Reason::FieldValueForbidden)
         .field_path(".password"),
     validation = Rule::new("self.kind == 'Submitter' || !(has(self.passwordVerifierSecretRef) || \
@@ -128,7 +128,7 @@ pub struct PolicyDocument {
     /// domain, ".domain", or "*" for the default. Protection: a domain. Other kinds: any name.
     #[schemars(length(min = 1, max = 255))]
     pub name: String,
-    /// Not allowed. Use passwordVerifierSecretRef.
+    /// Not allowed. Use passwordSecretRef or passwordVerifierSecretRef.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 1024))]
     pub password: Option<String>,

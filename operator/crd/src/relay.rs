@@ -58,8 +58,14 @@ pub struct Relay {
     /// How clients reach the relay nodes.
     #[serde(default)]
     pub expose: Expose,
-    /// The server certificate for the listeners: from a Secret, or by ACME.
+    /// The server certificate for the listeners: from a Secret, or by ACME. With neither, the operator
+    /// issues one from a CA that serves nothing else, which only your own applications can be made to trust.
+    #[serde(default)]
     pub certificate: RelayCertificate,
+    /// Lets pods log in with a token of their ServiceAccount whose audience is NAME-smtp.NAMESPACE.svc.
+    /// A Submitter names them in serviceAccounts. See docs/sidecar.md.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub service_account_login: bool,
     /// Server certificates for further host names, or with another key type. A client gets the
     /// first certificate that matches the name it asks for, and otherwise `certificate`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -115,8 +121,8 @@ pub struct Relay {
 }
 
 /// Where the relay nodes' certificate comes from.
-#[derive(KubeSchema, Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[x_kube(validation = Rule::new("has(self.secretName) != has(self.acme)")
+#[derive(KubeSchema, Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[x_kube(validation = Rule::new("!(has(self.secretName) && has(self.acme))")
     .message("certificate: give either secretName or acme"))]
 #[serde(rename_all = "camelCase")]
 pub struct RelayCertificate {
@@ -241,6 +247,20 @@ pub struct Expose {
             each entry is a range such as 10.0.0.0/8 or 2001:db8::/32, whose host bits are zero")
     )]
     pub proxy_protocol_from: Vec<String>,
+    /// The listeners to which proxyProtocolFrom applies. Default: all. The others take clients from
+    /// those ranges without a PROXY header, such as the pods beside a proxy in the cluster.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 5))]
+    #[x_kube(merge_strategy = ListMerge::Atomic)]
+    pub proxy_protocol_on: Vec<ListenerName>,
+    /// With clientAddress Lost: refuse a RelayPolicy that trusts clients by their address, and let the
+    /// relay nodes trust no address. Without this, such a policy is only reported.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub refuse_trust_by_address: bool,
+    /// The appProtocol of the Service's ports. A service mesh needs tcp, because an SMTP server speaks first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub app_protocol: Option<String>,
     /// Annotations of the Service, for the load balancer.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub annotations: BTreeMap<String, String>,
@@ -259,6 +279,22 @@ pub struct Expose {
     /// Fixed node ports for the Service.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_ports: Option<NodePorts>,
+}
+
+/// The name of a listener.
+#[derive(JsonSchema, Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum ListenerName {
+    /// Port 25.
+    Mx,
+    /// Port 587.
+    Submission,
+    /// Port 465.
+    Submissions,
+    /// Port 2465.
+    SmtpsRelay,
+    /// Port 443.
+    Https,
 }
 
 /// The way in which the relay nodes are exposed to clients.
@@ -372,6 +408,9 @@ impl Default for Expose {
             type_: ExposeType::LoadBalancer,
             client_address: ClientAddress::Local,
             proxy_protocol_from: Vec::new(),
+            proxy_protocol_on: Vec::new(),
+            refuse_trust_by_address: false,
+            app_protocol: None,
             annotations: BTreeMap::new(),
             load_balancer_class: None,
             load_balancer_source_ranges: Vec::new(),

@@ -24,7 +24,7 @@ pub struct RelayClusterStatus {
     pub selector: String,
     /// The conditions Ready, Stalled, Available, Progressing, Degraded, QuorumHealthy,
     /// ZoneRedundant, CertificatesReady and PolicySynced, and where they apply VolumeKeyReady,
-    /// BackupSucceeded and Restored.
+    /// AddressTrustSafe, CaPublished, BackupSucceeded and Restored.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     pub conditions: Vec<Condition>,

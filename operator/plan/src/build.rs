@@ -83,6 +83,17 @@ pub struct BuildInput<'a> {
     pub encrypted: bool,
     /// The optional APIs that the server has.
     pub apis: Apis,
+    /// The API server's issuer, if `relay.serviceAccountLogin` is set.
+    pub token_issuer: Option<&'a TokenIssuer>,
+}
+
+/// The issuer of the tokens of ServiceAccounts.
+#[derive(Debug, Clone)]
+pub struct TokenIssuer {
+    /// The claim `iss` of its tokens.
+    pub name: String,
+    /// Its public keys, as a JSON Web Key Set.
+    pub keys: String,
 }
 
 impl Plan {
@@ -97,6 +108,7 @@ impl Plan {
             bootstrapped: self.bootstrapped,
             encrypted,
             apis,
+            token_issuer: None,
         }
     }
 }
@@ -143,6 +155,7 @@ pub fn build(i: &BuildInput<'_>) -> Children {
             .collect(),
         config_maps: [config::control_map(i), config::relay_map(i)]
             .into_iter()
+            .chain(config::token_keys_map(i))
             .chain(console.map(|c| console::config_map(i, c)))
             .collect(),
         services: services::all(i.cluster),

@@ -153,6 +153,22 @@ impl Names {
     pub fn smtp(&self) -> String {
         format!("{}-smtp", self.cluster)
     }
+    /// The DNS name of that Service. It is also the audience of pods' tokens, and the name of the ConfigMap with its CA.
+    pub fn smtp_host(&self) -> String {
+        format!("{}.{}.svc", self.smtp(), self.namespace)
+    }
+    /// Secret with the CA that signs only the certificate of that Service.
+    pub fn smtp_ca(&self) -> String {
+        format!("{}-smtp-issuer", self.cluster)
+    }
+    /// Secret with that certificate.
+    pub fn smtp_certificate(&self) -> String {
+        format!("{}-smtp-issued", self.cluster)
+    }
+    /// ConfigMap with the keys that sign the tokens of ServiceAccounts.
+    pub fn token_keys(&self) -> String {
+        format!("{}-token-keys", self.cluster)
+    }
 
     /// The name of the backups' CronJob, ServiceAccount and NetworkPolicy, and the name in their
     /// identity.

@@ -7,6 +7,7 @@
 mod api_keys;
 mod directory;
 pub mod owners;
+pub mod passwords;
 pub mod readiness;
 mod redaction;
 pub mod release;
@@ -20,7 +21,7 @@ mod webhook;
 pub use redaction::{redacted_refusal, refused_document};
 
 use sealane_crd::{PolicyDocument, RelayPolicySpec, SecretKey};
-use sealane_policy::{document_key, parse_yaml, stored_key};
+use sealane_policy::{Password, document_key, parse_with_passwords, stored_key, trusts_addresses};
 use sealane_records::{
     Secret, Secrets,
     v1::{self, document::Kind},
@@ -106,6 +107,8 @@ pub struct Merged {
     pub verdicts: Vec<PolicyVerdict>,
     /// The merged documents, sorted by kind and name. `None` if any RelayPolicy has a fault.
     pub documents: Option<Vec<v1::Document>>,
+    /// The Submitters' passwords from Secrets. Their documents have placeholders until [`passwords::hash`].
+    pub passwords: Vec<Password>,
     /// Whether a document refers to a Secret or key that does not exist.
     pub lacks_secret: bool,
 }
@@ -122,6 +125,20 @@ impl Merged {
         if let Some(verdict) = self.verdicts.iter_mut().find(|v| v.name == name) {
             verdict.faults.push(fault);
             self.documents = None;
+        }
+    }
+
+    /// Records a fault for each document of `policies` that trusts clients by their address.
+    pub fn refuse_trust_by_address(&mut self, policies: &[PolicyInput]) {
+        let trusting = self.documents.iter().flatten().filter(|document| trusts_addresses(document));
+        for key in Vec::from_iter(trusting.map(document_key)) {
+            let why = format!(
+                "{key} trusts clients by their address, which clientAddress Lost hides, and refuseTrustByAddress is set. \
+                 Let them log in, with serviceAccounts or a password"
+            );
+            if let Some(p) = policies.iter().find(|p| p.spec.documents.iter().any(|d| key_of(d) == key)) {
+                self.add_fault(&p.name, PolicyFault::Invalid(why));
+            }
         }
     }
 
@@ -162,6 +179,7 @@ pub fn merge(policies: &[PolicyInput], verifiers: &Verifiers) -> Merged {
     let mut holders: BTreeMap<String, Vec<usize>> = BTreeMap::new();
     let mut documents: BTreeMap<(u8, String), v1::Document> = BTreeMap::new();
     let mut verdicts: Vec<PolicyVerdict> = Vec::new();
+    let mut passwords = Vec::new();
     for (at, p) in sorted.iter().enumerate() {
         let mut faults = Vec::new();
         for (n, d) in p.spec.documents.iter().enumerate() {
@@ -174,7 +192,8 @@ pub fn merge(policies: &[PolicyInput], verifiers: &Verifiers) -> Merged {
             }
             owners.push(at);
             match convert(d, verifiers) {
-                Ok(document) => {
+                Ok((document, password)) => {
+                    passwords.extend(password);
                     let rank = d.kind as u8;
                     documents.insert((rank, document_key(&document)), document);
                 }
@@ -209,6 +228,7 @@ pub fn merge(policies: &[PolicyInput], verifiers: &Verifiers) -> Merged {
     let is_missing = |key| verifiers.get(&key).is_none_or(Option::is_none);
     Merged {
         verdicts,
+        passwords,
         lacks_secret: wanted_secrets(policies).into_iter().any(is_missing),
         documents: whole.then_some(documents),
     }
@@ -238,12 +258,12 @@ fn secret<'a>(label: &str, field: &str, r: &SecretKey, values: &'a Verifiers) ->
 
 /// Converts a document to its wire form, and validates it with the same parser as `sealane policy
 /// apply`. The error may quote a Secret, and must pass through [`redaction`].
-fn convert(d: &PolicyDocument, verifiers: &Verifiers) -> Result<v1::Document, String> {
+fn convert(d: &PolicyDocument, verifiers: &Verifiers) -> Result<(v1::Document, Option<Password>), String> {
     let label = label_of(d);
     if d.password.is_some() {
         return Err(format!(
             "{label}: password: a RelayPolicy takes no password, because anyone who can read the resource would see \
-             it. Name a Secret with passwordVerifierSecretRef"
+             it. Name a Secret with passwordSecretRef or passwordVerifierSecretRef"
         ));
     }
     webhook::check(&label, d)?;
@@ -254,6 +274,7 @@ fn convert(d: &PolicyDocument, verifiers: &Verifiers) -> Result<v1::Document, St
     let Value::Object(mut fields) = secrets::resolve_references(&label, "", rest, verifiers)? else {
         return Err(format!("{label}: must be exactly one document"));
     };
+    passwords::trim(&mut fields);
     fields.insert("kind".to_owned(), json!(d.kind.as_str()));
     fields.insert("name".to_owned(), json!(d.name));
     let mut route = d.route.clone();
@@ -281,8 +302,7 @@ fn convert(d: &PolicyDocument, verifiers: &Verifiers) -> Result<v1::Document, St
     }
     // Single-line JSON is valid YAML, and cannot contain a YAML document separator.
     let text = Value::Object(fields).to_string();
-    let mut no_salt = || [0; 16];
-    let mut read = parse_yaml(&text, "document", &mut no_salt).map_err(|e| {
+    let (mut read, mut passwords) = parse_with_passwords(&text, "document").map_err(|e| {
         let whole = e.to_string();
         let location = format!("{}:{}: ", e.file, e.line);
         let reason = whole.strip_prefix(&location).unwrap_or(&whole);
@@ -290,7 +310,7 @@ fn convert(d: &PolicyDocument, verifiers: &Verifiers) -> Result<v1::Document, St
         format!("{label}: {named}")
     })?;
     match (read.pop(), read.is_empty()) {
-        (Some(document), true) => Ok(document.wire().clone()),
+        (Some(document), true) => Ok((document, passwords.pop())),
         _ => Err(format!("{label}: must be exactly one document")),
     }
 }

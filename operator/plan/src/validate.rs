@@ -213,6 +213,22 @@ fn relay(e: &mut Errors, c: &RelayCluster) -> u64 {
         "relay.expose.proxyProtocolFrom",
         "is needed with clientAddress ProxyProtocol, and only then: the addresses that the load balancer connects from",
     );
+    e.check(
+        x.proxy_protocol_on.is_empty() || x.client_address == ClientAddress::ProxyProtocol,
+        "relay.expose.proxyProtocolOn",
+        "is only used with clientAddress ProxyProtocol",
+    );
+    let issuers = r.config.get("login").and_then(|login| login["issuers"].as_array());
+    e.check(
+        !(r.service_account_login && issuers.into_iter().flatten().any(|issuer| issuer["serviceAccounts"] == true)),
+        "relay.config.login.issuers",
+        "has an issuer with serviceAccounts, which serviceAccountLogin adds: remove it here",
+    );
+    e.check(
+        !r.service_account_login || l.submission || l.submissions,
+        "relay.serviceAccountLogin",
+        "needs listeners.submission or listeners.submissions",
+    );
     for (field, list) in [
         ("relay.expose.proxyProtocolFrom", &x.proxy_protocol_from),
         ("relay.expose.loadBalancerSourceRanges", &x.load_balancer_source_ranges),

@@ -207,7 +207,7 @@ fn put(data: &mut Data, certificate: &str, key: &str, pair: Pair) {
 
 /// Builds a Secret from the one that was read, with our metadata and data. It keeps the resource
 /// version, so that a concurrent write causes a conflict.
-fn over(old: Option<&Secret>, meta: ObjectMeta, data: Data) -> Secret {
+pub(super) fn over(old: Option<&Secret>, meta: ObjectMeta, data: Data) -> Secret {
     let mut new = old.cloned().unwrap_or_else(|| Secret {
         metadata: ObjectMeta { name: meta.name.clone(), namespace: meta.namespace.clone(), ..ObjectMeta::default() },
         type_: Some("Opaque".to_owned()),

@@ -56,10 +56,17 @@ pub(super) fn params(validity: Validity) -> CertificateParams {
 
 /// Creates a self-signed CA for `cluster`.
 pub(crate) fn authority(cluster: &str, validity: Validity) -> Result<Pair, IssueError> {
+    authority_with(None, cluster, validity)
+}
+
+/// Like [`authority`]. If the CA has a `key` already, it keeps that.
+pub(super) fn authority_with(key: Option<&str>, cluster: &str, validity: Validity) -> Result<Pair, IssueError> {
     let subject = format!("Sealane CA {cluster}");
     let make = || -> Result<Pair, rcgen::Error> {
-        let key = KeyPair::generate()?;
+        let key = key.map_or_else(KeyPair::generate, KeyPair::from_pem)?;
         let mut p = params(validity);
+        // By default the number follows from the key, and would repeat.
+        p.serial_number = Some((rand::random::<u128>() >> 1).to_be_bytes().to_vec().into());
         p.distinguished_name = rcgen::DistinguishedName::new();
         p.distinguished_name.push(DnType::CommonName, subject.as_str());
         p.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -106,6 +113,23 @@ pub(crate) fn workload(
         Ok(Pair { certificate, key: key.serialize_pem() })
     };
     make().map_err(|cause| IssueError::Make { subject: id.clone(), cause })
+}
+
+/// Issues a server certificate for the `dns` names, signed by `ca`.
+pub(super) fn server(ca: &Pair, dns: &[String], validity: Validity) -> Result<Pair, IssueError> {
+    let issuer = issuer(ca).map_err(IssueError::Authority)?;
+    let make = || -> Result<Pair, rcgen::Error> {
+        let mut p = params(validity);
+        p.distinguished_name = rcgen::DistinguishedName::new();
+        p.distinguished_name.push(DnType::CommonName, "Sealane SMTP Service");
+        p.subject_alt_names = CertificateParams::new(dns)?.subject_alt_names;
+        p.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        p.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+        p.use_authority_key_identifier_extension = true;
+        let key = KeyPair::generate()?;
+        Ok(Pair { certificate: p.signed_by(&key, &issuer)?.pem(), key: key.serialize_pem() })
+    };
+    make().map_err(|cause| IssueError::Make { subject: dns.join(", "), cause })
 }
 
 #[cfg(test)]

@@ -28,7 +28,7 @@ impl Certificate {
     }
 
     /// Whether the key of `ca` signed it.
-    fn is_signed_by(&self, ca: &Self) -> bool {
+    pub(super) fn is_signed_by(&self, ca: &Self) -> bool {
         let own = X509Certificate::from_der(&self.der);
         let ca = X509Certificate::from_der(&ca.der);
         let (Ok((_, own)), Ok((_, ca))) = (own, ca) else {
@@ -63,7 +63,7 @@ fn is_pair(pem: &[u8], key: &[u8]) -> Result<(), String> {
     pem::pair(chain, key).map(drop).map_err(|e| e.to_string())
 }
 
-/// Parses a CA's certificate. Returns `None` unless `key` matches it.
+/// Parses the certificate of a CA or a server. Returns `None` unless `key` matches it.
 pub(crate) fn authority(certificate: &[u8], key: &[u8]) -> Option<Certificate> {
     is_pair(certificate, key).ok()?;
     certificates(certificate).into_iter().next()
@@ -114,7 +114,7 @@ pub(crate) fn public(certificate: Option<&[u8]>, key: Option<&[u8]>, hostname: &
     }
 }
 
-fn is_valid_for(certificate: &Certificate, hostname: &str) -> bool {
+pub(super) fn is_valid_for(certificate: &Certificate, hostname: &str) -> bool {
     let parsed = rustls::server::ParsedCertificate::try_from(&certificate.der);
     let name = ServerName::try_from(hostname);
     match (parsed, name) {

@@ -53,7 +53,7 @@ pub(crate) fn of_cluster(cluster: &RelayCluster, s: &StatusInput<'_>) -> RelayCl
         relays_await_policy: idle_relays.is_some_and(|(relays, pods)| conditions::relays_have_started(relays, pods)),
         certs: &s.certificates.plan,
         public: &s.certificates.public,
-        public_secret: spec.relay.certificate.secret_name.as_deref().unwrap_or_default(),
+        public_secret: &sealane_plan::service_certificate::default_secret(s.valid).unwrap_or_default(),
         hostname: &spec.relay.hostname,
         policy: s.policy,
         now: u64::try_from(Timestamp::now().as_second()).unwrap_or(0),

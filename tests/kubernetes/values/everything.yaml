@@ -68,3 +68,8 @@ monitoring:
 test:
   relay: mail-smtp.default.svc:25
   timeoutSeconds: 30
+commonLabels: { team: mail }
+extraObjects:
+  - apiVersion: v1
+    kind: ConfigMap
+    metadata: { name: "{{ .Release.Name }}-extra", namespace: mail, labels: { app.kubernetes.io/part-of: sealane } }

@@ -7,10 +7,10 @@ use super::{
 };
 use crate::{
     names::{CONTROL, GRPC_PORT, METRICS_PORT, RELAY, TRACE_PORT, VOLUME_KEY_ENTRY},
-    trace_log,
+    service_certificate, trace_log,
 };
 use k8s_openapi::api::core::v1::ConfigMap;
-use sealane_crd::{Acme, ClientAddress, IpFamily};
+use sealane_crd::{Acme, ClientAddress, IpFamily, PublicCertificate};
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -36,6 +36,8 @@ pub(super) const VOLUME: &str = "/var/lib/sealane";
 const RELAY_KEY: &str = "relay-node.yaml";
 /// Name of the file that lists the witnesses, in the control plane's ConfigMap.
 const WITNESSES_KEY: &str = "witnesses";
+/// Name of the file with the keys that sign the tokens of ServiceAccounts.
+const TOKEN_KEYS_KEY: &str = "jwks.json";
 
 pub(super) fn relay_file() -> String {
     format!("{CONFIG_DIR}/{RELAY_KEY}")
@@ -67,6 +69,15 @@ pub(super) fn relay_map(i: &BuildInput<'_>) -> ConfigMap {
         data: Some(BTreeMap::from([(RELAY_KEY.to_owned(), yaml(&relay(i)))])),
         ..ConfigMap::default()
     }
+}
+
+/// Builds the ConfigMap with the keys of the API server's issuer. Relay nodes follow it without a restart.
+pub(super) fn token_keys_map(i: &BuildInput<'_>) -> Option<ConfigMap> {
+    Some(ConfigMap {
+        metadata: meta(i.cluster, i.cluster.names().token_keys(), RELAY),
+        data: Some(BTreeMap::from([(TOKEN_KEYS_KEY.to_owned(), i.token_issuer?.keys.clone())])),
+        ..ConfigMap::default()
+    })
 }
 
 /// Returns a digest of the settings whose change requires restarting the control plane. It leaves
@@ -234,15 +245,33 @@ fn relay_with_references(i: &BuildInput<'_>) -> Map<String, Value> {
     if r.expose.client_address == ClientAddress::ProxyProtocol {
         ours["listeners"]["proxyProtocolFrom"] = json!(r.expose.proxy_protocol_from);
     }
+    if !r.expose.proxy_protocol_on.is_empty() {
+        ours["listeners"]["proxyProtocolOn"] = json!(r.expose.proxy_protocol_on);
+    }
     if let Some(acme) = &r.certificate.acme {
         ours["certificate"] = json!({ "acme": acme_settings(acme) });
     }
-    if !r.additional_certificates.is_empty() {
+    let is_additional = service_certificate::is_wanted(i.cluster) && r.certificate.secret_name.is_some();
+    let issued = is_additional.then(|| PublicCertificate { secret_name: n.smtp_certificate() });
+    let others = Vec::from_iter(r.additional_certificates.iter().chain(&issued).map(files::key_pair));
+    if !others.is_empty() {
         let first = ours["certificate"].take();
-        let others = r.additional_certificates.iter().map(files::key_pair);
         ours["certificate"] = std::iter::once(first).chain(others).collect();
     }
-    object(ours, &r.config)
+    let mut config = object(ours, &r.config);
+    if let Some(issuer) = i.token_issuer {
+        let ours = json!({
+            "issuer": issuer.name,
+            "audience": n.smtp_host(),
+            "keys": { "configMapKeyRef": { "name": n.token_keys(), "key": TOKEN_KEYS_KEY } },
+            "algorithms": ["RS256", "ES256", "ES384"],
+            "serviceAccounts": true,
+        });
+        let given = r.config.get("login").and_then(|login| login["issuers"].as_array());
+        let issuers = Vec::from_iter([&ours].into_iter().chain(given.into_iter().flatten()));
+        add_to_section(&mut config, "login", json!({ "issuers": issuers }));
+    }
+    config
 }
 
 /// Returns the addresses of the first `copies` control-plane nodes, which scaling down never removes.

@@ -10,10 +10,13 @@ use super::{
 use crate::names::{
     HTTPS_PORT, METRICS_PORT, MX_PORT, Names, RELAY, SMTPS_RELAY_PORT, SUBMISSION_PORT, SUBMISSIONS_PORT,
 };
+use crate::{lost_addresses, service_certificate};
 use k8s_openapi::{
     api::{
         apps::v1::{Deployment, DeploymentSpec, DeploymentStrategy, RollingUpdateDeployment},
-        core::v1::{Container, ContainerPort, Lifecycle, LifecycleHandler, PodSpec, PodTemplateSpec, SleepAction},
+        core::v1::{
+            Container, ContainerPort, EnvVar, Lifecycle, LifecycleHandler, PodSpec, PodTemplateSpec, SleepAction,
+        },
     },
     apimachinery::pkg::util::intstr::IntOrString,
 };
@@ -79,7 +82,7 @@ fn pod_spec(i: &BuildInput<'_>) -> PodSpec {
     let n = i.cluster.names();
     let s = i.cluster.spec();
     let r = &s.relay;
-    let certificate = r.certificate.secret_name.clone();
+    let certificate = service_certificate::default_secret(i.cluster);
     let volumes = [
         Some(config_volume("config", n.relay_config())),
         Some(secret_volume("identity", n.relay_identity())),
@@ -106,7 +109,12 @@ fn pod_spec(i: &BuildInput<'_>) -> PodSpec {
 
 fn container(i: &BuildInput<'_>) -> Container {
     let s = i.cluster.spec();
-    let certificate = s.relay.certificate.secret_name.as_ref();
+    let certificate = service_certificate::default_secret(i.cluster);
+    let client_address = lost_addresses::variable(&s.relay.expose).map(|value| EnvVar {
+        name: "SEALANE_CLIENT_ADDRESS".to_owned(),
+        value: Some(value.to_owned()),
+        value_from: None,
+    });
     let mounts = [
         Some(read_only("config", config::CONFIG_DIR)),
         Some(read_only("identity", config::IDENTITY)),
@@ -120,7 +128,7 @@ fn container(i: &BuildInput<'_>) -> Container {
         command: Some(vec![config::RELAY_PROGRAM.to_owned()]),
         args: Some(vec![format!("--config={}", config::relay_file())]),
         // All relay pods share one configuration and one identity, and are told apart by this name.
-        env: Some(vec![pod::pod_name("SEALANE_NAME")]),
+        env: Some([pod::pod_name("SEALANE_NAME")].into_iter().chain(client_address).collect()),
         ports: Some(ports(&s.relay)),
         resources: Some(s.relay.resources.clone()),
         startup_probe: Some(pod::startup_probe(2)),

@@ -112,7 +112,7 @@ fn smtp(c: &ValidCluster) -> Service {
                         target_port: Some(IntOrString::String(l.port_name.to_owned())),
                         protocol: Some("TCP".to_owned()),
                         node_port: l.node_port.filter(|_| public).map(Into::into),
-                        app_protocol: None,
+                        app_protocol: x.app_protocol.clone(),
                     })
                     .collect(),
             ),

@@ -119,6 +119,7 @@ fn objects(cluster: &ValidCluster, bootstrapped: bool) -> Vec<DynamicObject> {
         relay_image: &spec.image,
         bootstrapped,
         encrypted: false,
+        token_issuer: None,
         apis: ALL,
     })
     .objects()
@@ -166,6 +167,7 @@ fn the_pod_template_changes_only_when_a_restart_is_needed() {
             relay_image: "i",
             bootstrapped,
             encrypted: false,
+            token_issuer: None,
             apis: Apis::default(),
         };
         build(&input).stateful_set.spec.unwrap().template
@@ -204,6 +206,7 @@ fn relay_nodes_are_not_restarted_when_the_control_plane_grows() {
             relay_image: "i",
             bootstrapped: true,
             encrypted: false,
+            token_issuer: None,
             apis: Apis::default(),
         };
         build(&input).deployment.spec.unwrap().template

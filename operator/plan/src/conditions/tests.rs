@@ -218,6 +218,7 @@ fn verdict(name: &str, faults: Vec<PolicyFault>) -> PolicyVerdict {
 fn all_policies_report_why_one_was_rejected() {
     let conflict = |with: &str| PolicyFault::Conflict { key: "Domain/a.example".to_owned(), with: with.to_owned() };
     let merged = Merged {
+        passwords: Vec::new(),
         lacks_secret: false,
         verdicts: vec![
             verdict("a", vec![conflict("b")]),

@@ -31,7 +31,7 @@ mod tests {
                 "kind": "Directory", "name": "corp", "url": "ldaps://dc.a.example",
                 "schema": "activeDirectory", "base": "dc=a", "bind": bind,
             });
-            convert(&serde_json::from_value(document).unwrap(), &values)
+            convert(&serde_json::from_value(document).unwrap(), &values).map(|(document, _)| document)
         };
         let secret = json!({ "name": "ldap", "key": "password" });
         let wanted = [read(json!({ "dn": "cn=relay", "passwordSecretRef": secret })).unwrap()];

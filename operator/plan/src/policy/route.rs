@@ -1,6 +1,7 @@
 //! Fills in the secrets of the routes in a document: its own, and those of a Flow's rules.
 use super::{Verifiers, secrets::fill_in};
-use serde_json::{Value, json};
+use sealane_policy::relay_policy::convert_route;
+use serde_json::Value;
 
 /// Resolves the routes in the rules of a Flow. `label` names the document in errors.
 pub(super) fn resolve_rules(label: &str, document: &mut Value, values: &Verifiers) -> Result<(), String> {
@@ -15,20 +16,9 @@ pub(super) fn resolve_rules(label: &str, document: &mut Value, values: &Verifier
     Ok(())
 }
 
-/// Resolves one route. It also converts `{ list: [...] }` and `{ mx: true }`, which only a RelayPolicy has.
+/// Resolves one route.
 pub(super) fn resolve(label: &str, route: &mut Value, values: &Verifiers) -> Result<(), String> {
-    let is_alone = route.as_object().is_some_and(|fields| fields.len() == 1);
-    if let Some(list) = route.get_mut("list") {
-        if !is_alone {
-            return Err(format!("{label}: route.list: takes no other field beside it"));
-        }
-        *route = list.take();
-    } else if let Some(mx) = route.get("mx") {
-        if !is_alone || *mx != true {
-            return Err(format!("{label}: route.mx: write {{ mx: true }} without other fields"));
-        }
-        *route = json!("mx");
-    }
+    convert_route(route).map_err(|why| format!("{label}: {why}"))?;
     if let Value::Array(entries) = route {
         return entries.iter_mut().try_for_each(|entry| resolve(label, entry, values));
     }
@@ -130,7 +120,7 @@ mod tests {
                 { "name": "shop", "route": { "host": "bulk.example", "login": login } },
             ]);
             let document = json!({ "kind": "Flow", "name": "office", "rules": rules });
-            convert(&serde_json::from_value(document).unwrap(), &values)
+            convert(&serde_json::from_value(document).unwrap(), &values).map(|(document, _)| document)
         };
         let secret = json!({ "name": "bulk", "key": "password" });
         let wanted = [read(json!({ "username": "u", "passwordSecretRef": secret })).unwrap()];

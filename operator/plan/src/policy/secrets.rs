@@ -2,9 +2,8 @@
 //! supplies the field `key`.
 use super::{Verifiers, secret};
 use sealane_crd::{PolicyDocument, SecretKey};
+use sealane_policy::relay_policy::SECRET_SUFFIX as SUFFIX;
 use serde_json::{Map, Value, json};
-
-const SUFFIX: &str = "SecretRef";
 
 /// If `field` is a Secret reference, returns the field that it supplies and the Secret key that it
 /// names.

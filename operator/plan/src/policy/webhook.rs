@@ -41,7 +41,7 @@ mod tests {
         let read = |mut document: Value| {
             document["kind"] = json!("Webhook");
             document["name"] = json!("app");
-            convert(&serde_json::from_value(document).unwrap(), &values)
+            convert(&serde_json::from_value(document).unwrap(), &values).map(|(document, _)| document)
         };
         let [secret, url] = ["secret", "url"].map(|key| json!({ "name": "hook", "key": key }));
         let wanted = [read(json!({ "urlSecretRef": url, "secretSecretRef": secret })).unwrap()];

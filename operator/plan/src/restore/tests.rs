@@ -25,6 +25,7 @@ fn input(cluster: &ValidCluster) -> BuildInput<'_> {
         relay_image: "i",
         bootstrapped: true,
         encrypted: true,
+        token_issuer: None,
         apis: Apis { pod_monitor: false, cert_manager: true },
     }
 }

@@ -6,7 +6,7 @@ use sealane_crd::Relay;
 
 pub(super) fn check(e: &mut Errors, r: &Relay) {
     e.check(
-        r.certificate.secret_name.is_some() != r.certificate.acme.is_some(),
+        r.certificate.secret_name.is_none() || r.certificate.acme.is_none(),
         "relay.certificate",
         "give either secretName or acme",
     );

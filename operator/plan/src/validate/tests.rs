@@ -242,7 +242,6 @@ fn the_port_for_relays_needs_the_clients_address() {
 fn acme_needs_https_and_fields_that_a_relay_node_accepts() {
     let url = "https://ca.example/d";
     for (certificate, expected) in [
-        (json!({}), "either secretName or acme"),
         (json!({"acme": {"directory": url}}), "listeners.https"),
         (json!({"acme": {"directory": "http://127.0.0.1/"}}), "acme.directory"),
         (json!({"acme": {"directory": url, "email": "it"}}), "acme.email"),

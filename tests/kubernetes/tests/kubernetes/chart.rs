@@ -292,9 +292,40 @@ async fn every_values_file_renders_what_the_api_server_takes() -> Result<()> {
     }
     crate::configuration::examples_are_accepted(&cluster).await?;
     refusals(&cluster, &chart).await?;
+    checks_of_the_policy(&cluster, &chart).await?;
     namespaces_and_names(&cluster, &chart).await?;
     subchart_with_acme(&cluster, &chart).await?;
     cluster.pass()
+}
+
+/// Checks what becomes of trust by an address that is lost, and that `policy lint` tries a release's Expectations.
+async fn checks_of_the_policy(cluster: &Cluster, chart: &str) -> Result<()> {
+    let file = cluster.root.join("lost.yaml");
+    let helm = async |command: &[&str], refuses: bool, expected: &str| {
+        let expose = json!({ "clientAddress": "Lost", "refuseTrustByAddress": refuses });
+        let relay = json!({ "hostname": "mx.example.org", "listeners": { "mx": false }, "expose": expose });
+        let case = json!({ "client": "10.1.1.1", "via": "submission", "from": "a@a.example", "to": "b@b.example", "expect": expected });
+        let documents = json!([
+            { "kind": "Submitter", "name": "pods", "networks": "10.0.0.0/8", "senders": "*", "passwordSecretRef": { "name": "a", "key": "b" } },
+            { "kind": "Expectation", "name": "e", "cases": [case] },
+        ]);
+        let values = json!({ "cluster": { "enabled": true, "spec": { "relay": relay } }, "policies": [{ "name": "p", "documents": documents }] });
+        fs::write(&file, values.to_string())?;
+        cluster
+            .helm(&[command, &["lost", chart, "--namespace=mail", "--values", file.to_str().unwrap()]].concat())
+            .await
+    };
+    let notes = helm(&["install", "--dry-run=client"], false, "accepted").await?;
+    ensure!(notes.contains("WARNING: Submitter/pods trusts"), "{notes}");
+    let refused = helm(&["template"], true, "accepted").await.err().context("refuseTrustByAddress has no effect")?;
+    ensure!(refused.to_string().contains("Submitter/pods: trusts"), "{refused}");
+    for (expected, is_true) in [("accepted", true), ("refused", false)] {
+        let manifests = cluster.root.join("manifests.yaml");
+        fs::write(&manifests, helm(&["template"], false, expected).await?)?;
+        let lint = Command::new(tools::folder()?.join("sealane")).args(["policy", "lint"]).arg(&manifests).output()?;
+        ensure!(lint.status.success() == is_true, "{lint:?}");
+    }
+    Ok(())
 }
 
 /// Checks the chart as a dependency with a condition, and with the manual's ACME example as values.
@@ -333,9 +364,8 @@ fn the_values_allow_every_kind_of_document() {
     let values: Value = serde_json::from_str(&read("values.schema.json")).unwrap();
     let crd = parse(&read("crds/relaypolicies.yaml")).unwrap().remove(0);
     let spec = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"];
-    let kinds = "/properties/documents/items/properties/kind/enum";
-    let entry = &values["properties"]["policies"]["items"];
-    assert_eq!(entry.pointer(kinds).unwrap(), spec.pointer(kinds).unwrap());
+    let kinds = |document: &Value| BTreeSet::from_iter(items(document, "/properties/kind/enum").map(Value::to_string));
+    assert_eq!(kinds(&values["definitions"]["generated.document"]), kinds(&spec["properties"]["documents"]["items"]));
 }
 
 /// (apiGroup, resource, verb)
@@ -410,7 +440,15 @@ async fn refusals(cluster: &Cluster, chart: &str) -> Result<()> {
         ("operator.leaderElection=false", "replicas"),
         ("operator.replica=2", "replica"),
         ("cluster.enabled=true", "hostname"),
-        ("cluster.enabled=true", "secretName"),
+        ("cluster.spec.relay.expose.clientAdress=Lost", "clientAdress"),
+        ("cluster.spec.relay.expose.clientAddress=lost", "clientAddress"),
+        ("cluster.spec.controlplane.replicas=5", "controlplane"),
+        ("cluster.spec.relay.config.sessions.recipents=100", "recipents"),
+        ("policies[0].documents[0].kind=Submitter,policies[0].documents[0].sendres=a", "sendres"),
+        (
+            "policies[0].documents[0].kind=Domain,policies[0].documents[0].route.login.paswordSecretRef.name=a",
+            "pasword",
+        ),
         ("image.digest=latest", "digest"),
         ("operator.otlpEndpoint=a:4317", "otlpEndpoint"),
         ("image.pullPolicy=Sometimes", "pullPolicy"),

@@ -66,6 +66,8 @@ const RELAY_NODE: &[(&str, Source)] = &[
     ("listeners.submissions", Spec("relay.listeners.submissions")),
     ("listeners.smtpsRelay", Spec("relay.listeners.smtpsRelay")),
     ("listeners.proxyProtocolFrom", Spec("relay.expose.proxyProtocolFrom")),
+    ("listeners.proxyProtocolOn", Spec("relay.expose.proxyProtocolOn")),
+    ("listeners.clientAddress", Spec("relay.expose.clientAddress")),
     ("certificate.certificate", Spec("relay.certificate")),
     ("certificate.key", Spec("relay.certificate")),
     ("listeners.https", Spec("relay.listeners.https")),
@@ -195,6 +197,7 @@ fn examples() -> (Value, Vec<Value>) {
         relay_image: "sealane:one",
         bootstrapped: false,
         encrypted: false,
+        token_issuer: None,
         apis: Apis::default(),
     });
     (resource, children.objects().iter().map(|o| json!(o)).collect())

@@ -15,7 +15,7 @@ use serde_json::Value;
 fn files(folder: &Path, out: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(folder).unwrap().flatten() {
         let path = entry.path();
-        if path.is_dir() {
+        if path.is_dir() && !path.is_symlink() {
             files(&path, out);
         } else {
             out.push(path);
@@ -31,6 +31,7 @@ fn assert_matches_dockerfile(config: &Value) {
         format!("USER {}\n", text(config, "/User")),
         format!("ENV {}\n", text(config, "/Env/0")),
         format!("CMD {}\n", config["Cmd"]).replace(',', ", "),
+        format!("CMD {}\n", Value::from(&config["Healthcheck"]["Test"].as_array().unwrap()[1..])).replace(',', ", "),
         format!("ARG VERSION={}\n", text(label("version"), "")),
         format!("title={}", label("title")),
         format!("description={}", label("description")),
@@ -48,7 +49,7 @@ fn unpack_image(folder: &Path, out: &Path) {
     run(Command::new(folder.join("kubectl-sealane")).arg("--version"));
     run(Command::new("skopeo").args(["copy", "oci-archive:sealane.tar", "dir:blobs"]));
 
-    let inspect = ["inspect", "--config", "docker-archive:sealane.tar"];
+    let inspect = ["inspect", "--config", "--raw", "docker-archive:sealane.tar"];
     let config: Value = serde_json::from_slice(&run(Command::new("skopeo").args(inspect))).unwrap();
     assert_eq!(text(&config, "/config/User"), "65532:65532");
     assert_matches_dockerfile(&config["config"]);
@@ -69,7 +70,7 @@ fn the_image_has_what_its_programs_need_and_nothing_else() {
     let mut names = Vec::new();
     for file in &all {
         let name = file.strip_prefix(&out).unwrap().display().to_string();
-        let mode = fs::metadata(file).unwrap().permissions().mode();
+        let mode = fs::symlink_metadata(file).unwrap().permissions().mode();
         assert_eq!(mode & 0o6000, 0, "{name} changes its user or group");
         let allowed = ["usr/local/bin/", "lib/", "lib64/", "usr/lib/", "etc/", "usr/share/doc/sealane/"];
         assert!(allowed.iter().any(|place| name.starts_with(place)), "{name}");

@@ -113,8 +113,8 @@ async fn helm_waits_and_the_policy_follows_the_release() -> Result<()> {
     spec["controlPlane"] = json!({ "replicas": 1, "copies": 1, "shards": 1 });
     let mut release = Release::of_policies(&cluster, NAME)?;
     release.values = values.clone();
-    release.values["cluster"]["spec"]["relay"]["config"]["noSuchField"] = json!(1);
-    failed_early(release.upgrade(entries(&["a"])).await, "noSuchField")?;
+    release.values["cluster"]["spec"]["relay"]["config"]["maxMessageSize"] = json!("lots");
+    failed_early(release.upgrade(entries(&["a"])).await, "maxMessageSize")?;
 
     // The failed install has left its RelayPolicy, which this one does not list.
     release.values = values;

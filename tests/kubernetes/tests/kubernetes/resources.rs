@@ -45,7 +45,6 @@ fn wrong_clusters() -> Vec<(Value, &'static [&'static str])> {
         (json!({ "relay": { "hostname": "localhost" } }), &["relay.hostname", "fully qualified"]),
         (json!({ "relay": { "hostname": "mx.example.org." } }), &["relay.hostname", "without a dot at the end"]),
         (json!({ "relay": { "hostname": null } }), &["spec.relay", "required field \"hostname\""]),
-        (json!({ "relay": { "certificate": null } }), &["spec.relay", "required field \"certificate\""]),
         (json!({ "restore": { "backup": "a.sealane" } }), &["restore", "either claimName or s3"]),
         (json!({ "image": "" }), &["spec.image"]),
         (json!({ "imagePullPolicy": "Sometimes" }), &["imagePullPolicy", "Unsupported value"]),

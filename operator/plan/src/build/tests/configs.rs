@@ -18,6 +18,7 @@ fn the_programs_can_parse_their_configurations() {
             relay_image: "i",
             bootstrapped: false,
             encrypted: false,
+            token_issuer: None,
             apis: Apis::default(),
         };
         for text in config::control_map(&input).data.unwrap().values() {
@@ -40,6 +41,7 @@ fn only_the_first_node_bootstraps_and_only_once() {
             relay_image: "i",
             bootstrapped,
             encrypted: false,
+            token_issuer: None,
             apis: Apis::default(),
         };
         let c = config::control(&input, ordinal);
@@ -64,6 +66,7 @@ fn configuration_files_round_trip_through_yaml() {
         relay_image: "i",
         bootstrapped: true,
         encrypted: false,
+        token_issuer: None,
         apis: Apis::default(),
     };
     let map = config::control_map(&input).data.unwrap();
