@@ -17,6 +17,7 @@ use crate::members::proposer::Proposer;
 use bytes::Bytes;
 use sealane_evidence::{certified::Offer, sha256};
 use sealane_state_machine::{
+    cluster::brakes,
     letters::{self, certified, pickup},
     queries::{self, StoredMessage},
 };
@@ -134,8 +135,14 @@ impl<'a> Letters<'a> {
     }
 
     /// Whether all mail for the domain of `mailbox` is held.
-    pub(crate) fn is_destination_held(self, mailbox: &str) -> Result<bool, Status> {
+    fn is_destination_held(self, mailbox: &str) -> Result<bool, Status> {
         self.proposer.groups.meta().read(|meta| queries::is_held(meta, &domain_of(mailbox)))
+    }
+
+    /// Whether a recipient has a hold that only group 0 stores: that of its destination, or the brake of the message's login.
+    pub(crate) fn is_held_in_group_zero(self, m: &StoredMessage, recipient: u32) -> Result<bool, Status> {
+        let is_braked = |entry| self.proposer.groups.meta().read(|meta| brakes::holds(meta, entry));
+        Ok(self.is_destination_held(mailbox(m, recipient))? || m.record.entry.as_ref().map_or(Ok(false), is_braked)?)
     }
 
     /// Reads the message, if it is queued and this node has a replica of its shard.
@@ -148,9 +155,9 @@ impl<'a> Letters<'a> {
         group.read(|tables| queries::message(tables, self.id))
     }
 
-    /// Returns the step that says whether a recipient or its destination is held.
+    /// Returns the step that says whether anything holds a recipient.
     pub(crate) fn hold_step(self, m: &StoredMessage, recipient: u32) -> Result<LetterStepKind, Status> {
-        Ok(if is_held(m, recipient) || self.is_destination_held(mailbox(m, recipient))? {
+        Ok(if is_held(m, recipient) || self.is_held_in_group_zero(m, recipient)? {
             LetterStepKind::Held
         } else {
             LetterStepKind::Released
@@ -189,7 +196,7 @@ impl<'a> Letters<'a> {
         Ok(())
     }
 
-    /// Before an acceptance, records a hold that the letter does not show: that of a destination, one
+    /// Before an acceptance, records a hold that the letter does not show: that of a destination or a brake, one
     /// after the deaths of relays, or one whose command was interrupted.
     pub(crate) async fn note_hold(self, recipient: u32) -> Result<(), Status> {
         let found = self.proposer.groups.meta().read(|meta| certified::find(meta, self.id, recipient))?;
@@ -198,9 +205,8 @@ impl<'a> Letters<'a> {
             return Ok(());
         }
         let to = Offer::of_note(&record.offer).map(|offer| offer.to);
-        if self.message()?.is_some_and(|m| is_held(&m, recipient))
-            || self.is_destination_held(&to.unwrap_or_default())?
-        {
+        let step = self.message()?.map(|m| self.hold_step(&m, recipient)).transpose()?;
+        if step == Some(LetterStepKind::Held) || self.is_destination_held(&to.unwrap_or_default())? {
             let held = self.advance(&[(recipient, LetterStepKind::Held.into())]).await?;
             // The attempt that follows the end of the hold records the release.
             self.wake(recipient, held.get(&recipient)).await;

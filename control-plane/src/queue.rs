@@ -7,6 +7,7 @@
 //!
 //! It may import `letters`, `members`, `destinations`, `volume` and `raft`; none of them imports it.
 pub(crate) mod body;
+pub(crate) mod brakes;
 pub(crate) mod deliver;
 pub(crate) mod dispatch;
 mod hello;

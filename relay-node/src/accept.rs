@@ -25,6 +25,7 @@
 mod acceptor;
 mod accounting;
 mod body;
+mod brakes;
 mod checks;
 mod client;
 pub(crate) mod crl_answers;

@@ -74,6 +74,7 @@ async fn serve(config: &RelayNodeConfig, identity: Identity, stop: CancellationT
     // The transports: SMTP, and the HTTPS port with the API and the pick-up pages.
     let tls = certificates.public;
     let acceptor = delivery.acceptor.clone();
+    tasks.spawn(acceptor.brakes.clone().share(tasks.end()));
     let ingress = Arc::new(IngressContext::new(
         config,
         tls.clone(),

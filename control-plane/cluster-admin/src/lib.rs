@@ -27,6 +27,7 @@
 
 pub mod access;
 mod audit;
+mod brakes;
 mod caller;
 mod channel;
 mod cluster;

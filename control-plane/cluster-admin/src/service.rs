@@ -187,22 +187,29 @@ fn change(request: &v1::ChangeQueueRequest) -> Result<Change, Status> {
     let destination = request.destination.trim().trim_end_matches('.');
     let selectors = [
         !request.ids.is_empty(),
-        !destination.is_empty() || !request.submitter.is_empty() || request.recovered,
+        !destination.is_empty() || !request.submitter.is_empty() || request.recovered || request.braked_login.is_some(),
         request.all,
     ];
     let problem = match request.action() {
         _ if selectors.into_iter().filter(|given| *given).count() != 1 => {
-            "ids, destination, all: give exactly one of them. submitter and recovered count as a destination"
+            "ids, destination, all: give exactly one of them. submitter, recovered and braked_login count as a destination"
         }
         Action::Unspecified => "action: HOLD, RELEASE, RETRY, RETURN, DELETE, UNPROTECT or EXTEND",
         action if request.recovered && action != Action::Release => "recovered: only with RELEASE",
         action if request.manual && (action != Action::Release || !request.ids.is_empty()) => {
             "manual: only with RELEASE, and without ids"
         }
+        Action::Release if request.braked_login.is_some() => "braked_login: Brakes.EndBrake releases that mail",
+        _ if !request.ids.is_empty() && (request.since_ms > 0 || request.until_ms > 0) => {
+            "since_ms, until_ms: not with ids"
+        }
         Action::Hold if request.reason.trim().is_empty() => "reason: say why it is held",
         action => {
             return Ok(Change {
                 only_held: false,
+                braked_login: request.braked_login.clone(),
+                since_ms: request.since_ms,
+                until_ms: Some(request.until_ms).filter(|until_ms| *until_ms > 0),
                 action,
                 reason: request.reason.clone(),
                 destination: destination.to_ascii_lowercase(),

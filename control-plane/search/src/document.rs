@@ -57,8 +57,12 @@ impl States {
 
     /// Whether a recipient is still in the queue.
     pub(crate) fn is_waiting(self) -> bool {
-        let waiting = [MailState::Held, MailState::Deferred, MailState::Queued];
-        self.intersects(Self::new(waiting))
+        self.intersects(Self(0).and_waiting())
+    }
+
+    /// Adds the states of recipients in the queue.
+    pub(crate) fn and_waiting(self) -> Self {
+        Self(self.0 | Self::new([MailState::Held, MailState::Deferred, MailState::Queued]).0)
     }
 }
 
@@ -107,7 +111,8 @@ impl Document {
         let subject = &mut texts[Field::Subject as usize];
         let prefix = entry.flow.as_ref().map_or("", |flow| &flow.subject_prefix);
         push_text(subject, &[prefix, &entry.subject].concat());
-        for login in [&entry.submitter, &entry.user] {
+        let of_user = (!entry.user.is_empty()).then(|| format!("{}/{}", entry.submitter, entry.user));
+        for login in [&entry.submitter, &entry.user].into_iter().chain(&of_user) {
             push(&mut texts[Field::Logins as usize], &fold(login));
         }
         let attributes = Attributes {

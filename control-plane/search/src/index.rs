@@ -173,7 +173,7 @@ impl ShardIndex {
         while oldest < end {
             let range = self.refresh(t, oldest..end, has_time)?;
             for block in self.blocks_newest_first(&range) {
-                for id in block.candidates(&range, query.states, &mut terms) {
+                for id in block.candidates(&range, query.indexed_states, &mut terms) {
                     let record = Record::read(t, id, view)?;
                     page.messages.extend(record.and_then(|record| summarize(&record, query)));
                     if page.messages.len() >= limit || !has_time() {

@@ -27,6 +27,8 @@ pub struct Query {
     /// The terms of the free text.
     pub(crate) words: Vec<Term>,
     pub(crate) states: States,
+    /// The states that the index may have for a matching message.
+    pub(crate) indexed_states: States,
     pub(crate) since_ms: u64,
     /// The end of the period, exclusive.
     pub(crate) until_ms: u64,
@@ -57,6 +59,7 @@ impl Query {
             recipient,
             words,
             states: states(filter)?,
+            indexed_states: states(filter)?,
             since_ms: filter.since_ms,
             with_reception: filter.with_reception && !scope.is_limited(),
             encryption: match MailEncryption::try_from(filter.encryption) {
@@ -74,6 +77,14 @@ impl Query {
     /// Lets the search tell the served domains of `policy` from others.
     pub fn with_policy(self, policy: Arc<PolicySnapshot>) -> Self {
         Self { policy: Some(policy), ..self }
+    }
+
+    /// Lets the search find as held what only its [`View`](crate::View) shows so.
+    pub fn with_holds_of_view(mut self) -> Self {
+        if self.states.intersects(States::new([MailState::Held])) {
+            self.indexed_states = self.states.and_waiting();
+        }
+        self
     }
 
     /// Whether the search can find refusals.

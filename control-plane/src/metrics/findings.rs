@@ -22,6 +22,10 @@ sealane_runtime::metric_set! {
         /// Held messages that need an administrator, in shards that this node leads, by cause: cluster, bounce or
         /// expiring
         "sealane_queue_held_messages" => held: Family<CauseLabel, Gauge>,
+        /// Logins whose brake is on
+        "sealane_brakes_on" => brakes: Gauge,
+        /// Messages that brakes hold, in shards that this node leads
+        "sealane_brake_held_messages" => braked: Gauge,
         /// Entries of routes at which the latest attempt or probe has failed
         "sealane_routes_failing" => failing_routes: Gauge,
         /// Entries of routes that need a certificate of their server which is about to expire
@@ -49,6 +53,11 @@ impl FindingMetrics {
         for (cause, count) in held {
             self.held.get_or_create(&CauseLabel { cause }).set(number(count));
         }
+    }
+
+    pub(crate) fn set_brakes(&self, logins: usize, messages: u64) {
+        self.brakes.set(number(logins));
+        self.braked.set(number(messages));
     }
 
     pub(crate) fn set_observed(&self, all: &v1::Observations, settings: &v1::NoticesDocument, now_ms: u64) {

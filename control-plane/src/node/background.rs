@@ -11,6 +11,7 @@ use crate::{
     metrics::replicas,
     monitoring::Monitor,
     policy_view::expiry,
+    queue::brakes::trips::Trips,
     suppression::feed::Feeder,
     volume::{compaction, conversion, disk, erasure, policy_secrets, scrub},
     webhooks,
@@ -58,6 +59,13 @@ pub(super) fn start(tasks: &Tasks, common: NodeHandles, mail: MailPath, changes:
     tasks.spawn("quota coordinator", coordinator.follow_leadership(stop()));
     tasks.spawn("tokens", dispatch.clone().supply_tokens(tokens, stop()));
     tasks.spawn("watched destinations", dispatch.clone().count_watched(stop()));
+    let trips = Trips {
+        proposer: common.proposer.clone(),
+        policy: common.policy.clone(),
+        dispatch: dispatch.clone(),
+        metrics: common.metrics.clone(),
+    };
+    tasks.spawn("brakes", trips.run(stop()));
     let monitor = Monitor {
         proposer: common.proposer,
         policy: common.policy,

@@ -25,20 +25,21 @@ use crate::{
         large_request::LargeRequestRouter,
         letters::{certified::CertifiedRpc, pickup::PickupRpc},
         policy::{PolicyRpc, learnt_keys::LearntKeysRpc, suppressions::SuppressionsRpc},
-        queue::QueueRpc,
+        queue::{QueueRpc, brakes::BrakesRpc},
     },
 };
 use sealane_cluster_admin::{Gateway, access};
 use sealane_runtime::{grpc, world::Listener};
 use sealane_wire::v1::books_server::BooksServer;
 use sealane_wire::v1::{
-    acme_server::AcmeServer, admin_server::AdminServer, backup_server::BackupServer, capacity_server::CapacityServer,
-    certified_server::CertifiedServer, clock_server::ClockServer, cluster_server::ClusterServer,
-    encryption_server::EncryptionServer, event_log_server::EventLogServer, evidence_server::EvidenceServer,
-    history_server::HistoryServer, learnt_keys_server::LearntKeysServer, monitoring_server::MonitoringServer,
-    pickup_server::PickupServer, pki_server::PkiServer, policy_server::PolicyServer, queue_server::QueueServer,
-    relay_health_server::RelayHealthServer, search_server::SearchServer, suppressions_server::SuppressionsServer,
-    throttle_server::ThrottleServer, transport_server::TransportServer, webhooks_server::WebhooksServer,
+    acme_server::AcmeServer, admin_server::AdminServer, backup_server::BackupServer, brakes_server::BrakesServer,
+    capacity_server::CapacityServer, certified_server::CertifiedServer, clock_server::ClockServer,
+    cluster_server::ClusterServer, encryption_server::EncryptionServer, event_log_server::EventLogServer,
+    evidence_server::EvidenceServer, history_server::HistoryServer, learnt_keys_server::LearntKeysServer,
+    monitoring_server::MonitoringServer, pickup_server::PickupServer, pki_server::PkiServer,
+    policy_server::PolicyServer, queue_server::QueueServer, relay_health_server::RelayHealthServer,
+    search_server::SearchServer, suppressions_server::SuppressionsServer, throttle_server::ThrottleServer,
+    transport_server::TransportServer, webhooks_server::WebhooksServer,
 };
 use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
@@ -133,7 +134,7 @@ fn routes(common: &NodeHandles, mail: &MailPath) -> Routes {
         common.closing.clone(),
     ))
     .max_encoding_message_size(MAX_EXPORTED);
-    let history = HistoryServer::new(HistoryRpc { groups: groups.clone() });
+    let history = HistoryServer::new(HistoryRpc { groups: groups.clone(), dispatch: mail.dispatch.clone() });
     let evidence = EvidenceServer::new(EvidenceRpc::new(
         groups.clone(),
         proposer.clone(),
@@ -180,6 +181,12 @@ fn routes(common: &NodeHandles, mail: &MailPath) -> Routes {
             policy: policy.clone(),
             node: config.name.clone(),
         }))
+        .add_service(BrakesServer::new(BrakesRpc {
+            proposer: proposer.clone(),
+            policy: policy.clone(),
+            dispatch: mail.dispatch.clone(),
+            counts: Default::default(),
+        }))
         .add_service(AcmeServer::new(AcmeRpc { proposer: proposer.clone() }))
         .add_service(BooksServer::new(BooksRpc {
             groups: groups.clone(),
@@ -194,6 +201,7 @@ fn routes(common: &NodeHandles, mail: &MailPath) -> Routes {
             proposer: proposer.clone(),
             indexes: common.search.clone(),
             history: config.history.clone(),
+            dispatch: mail.dispatch.clone(),
         }))
         .add_service(LearntKeysServer::new(LearntKeysRpc { proposer: proposer.clone() }))
         .add_service(SuppressionsServer::new(SuppressionsRpc {

@@ -1,4 +1,5 @@
 //! The `Queue.Deliver` stream, which carries leases to a relay and delivery results back.
+mod braked_expiry;
 mod delays;
 mod dsn;
 mod early_bounce;

@@ -12,6 +12,7 @@
 //! The index is only a cache of the replicated state: if it is wrong, the state machine merely
 //! refuses a lease. The dispatcher's task and the relays' streams share it under one lock, which is
 //! never held across an await or a write.
+mod braked;
 mod build;
 mod capabilities;
 mod failing_routes;
@@ -35,6 +36,7 @@ mod watchdog;
 mod watched;
 mod words;
 
+pub(crate) use braked::BrakedMail;
 pub(crate) use incarnations::StreamEnd;
 pub(crate) use suspects::DeathLimit;
 
@@ -282,7 +284,8 @@ impl Dispatch {
     /// `true`, the caller proposes the enqueue with a lease, and must call [`Self::unreserve`]
     /// unless the relay is told of that lease. Bulk mail gets no reservation, so that it leaves
     /// credit for other mail.
-    pub(crate) fn reserve(&self, id: MessageId, envelope: &v1::Envelope, submitter: &str, relay: &str) -> bool {
+    pub(crate) fn reserve(&self, id: MessageId, envelope: &v1::Envelope, entry: &v1::EntryRecord, relay: &str) -> bool {
+        let submitter = &entry.submitter;
         let Some(destination) = routing::only_destination(envelope) else {
             return false;
         };
@@ -294,7 +297,9 @@ impl Dispatch {
         let mail = Mail { destination: &destination, sender, traits: routing::traits(envelope, submitter) };
         // The lease could go to one relay of a name, and use up the credit of the other.
         let mut index = self.index();
-        !index.has_namesakes(relay) && index.reserve(id, mail, relay, self.steady_ms(), &rules)
+        !index.has_namesakes(relay)
+            && index.brakes.holding(Some(entry)).is_none()
+            && index.reserve(id, mail, relay, self.steady_ms(), &rules)
     }
 
     /// Cancels a reservation whose lease the relay was not told of, because it was not committed or

@@ -185,6 +185,9 @@ impl SubmitStreams {
         // the first attempt.
         if let Some(entry) = &mut e.entry {
             relay.clone_into(&mut entry.relay);
+            if entry.over_limit_since_ms > 0 {
+                self.dispatch.brakes().limit_mark(entry, self.groups.clock().wall_ms());
+            }
             // A relay sends subjects to all nodes if any of them asks for them.
             if !self.keeps_subjects {
                 entry.remove_subject_and_name();
@@ -238,11 +241,10 @@ impl SubmitStreams {
     fn reserve(&self, id: MessageId, relay: &str, op: &mut v1::EnqueueOp) -> bool {
         let now = self.groups.clock().wall_ms();
         let due = op.envelope.as_ref().filter(|e| e.release_at_ms <= now);
-        let Some(envelope) = due else {
+        let (Some(envelope), Some(entry)) = (due, &op.entry) else {
             return false;
         };
-        let submitter = op.entry.as_ref().map_or("", |e| e.submitter.as_str());
-        let reserved = self.dispatch.reserve(id, envelope, submitter, relay);
+        let reserved = self.dispatch.reserve(id, envelope, entry, relay);
         if reserved {
             let lease = u64::try_from(self.lease.as_millis()).unwrap_or(u64::MAX);
             relay.clone_into(&mut op.holder);

@@ -7,6 +7,7 @@ pub(crate) mod webhooks;
 use crate::{
     caller_view::CallerView,
     letters,
+    queue::dispatch::Dispatch,
     raft::{Groups, unreadable},
 };
 use sealane_runtime::blocking;
@@ -29,6 +30,7 @@ const MAX_REPLY_BYTES: usize = 4 << 20;
 #[derive(Debug, Clone)]
 pub(crate) struct HistoryRpc {
     pub(crate) groups: Arc<Groups>,
+    pub(crate) dispatch: Dispatch,
 }
 
 impl HistoryRpc {
@@ -93,7 +95,9 @@ impl HistoryRpc {
             };
             reply.shards.push(shard.0);
             let meta = self.groups.meta().store().reader();
+            let brakes = self.dispatch.brakes();
             for m in &mut found {
+                brakes.apply_to_history(m);
                 letters::add_to_history(&meta, m, self.groups.clock().wall_ms()).map_err(unreadable)?;
             }
             let found: Vec<_> = found.into_iter().filter_map(|m| view.history(m)).collect();

@@ -1,4 +1,5 @@
 //! The `Queue` gRPC service, through which relay nodes submit and deliver mail.
+pub(crate) mod brakes;
 mod changes;
 pub(crate) mod content;
 mod filter;

@@ -2,7 +2,7 @@
 //! the command's handler.
 use crate::{
     backup::restore,
-    cluster::{acme, holds, nodes, observations, reports, revocations, sts, throttle, tls_refusals, warm_up},
+    cluster::{acme, brakes, holds, nodes, observations, reports, revocations, sts, throttle, tls_refusals, warm_up},
     cluster_version,
     evidence::{batches, checkpoints, keys, logged_batches, outcomes, timestamps},
     history::{
@@ -166,6 +166,7 @@ fn run<T: WriteTables>(s: &mut ApplyContext<'_, T>, op: Op) -> HandlerResult {
         Op::ApplyPolicy(o) if meta => without_body(policy::apply_policy(s, o)?),
         Op::ErasePolicySecrets(o) if meta => without_body(secrets::erase(s, &o)?),
         Op::HoldDestination(o) if meta => without_body(holds::hold_destination(s, o)?),
+        Op::Brake(o) if meta => without_body(brakes::apply(s, *o)?),
         Op::ChangeRevocations(o) if meta => without_body(revocations::change(s, &o)?),
         Op::RestoreCluster(o) if meta => without_body(restore::cluster::apply(s, o)?),
         Op::SetPolicyOwners(o) if meta => without_body(owners::set(s, o)?),

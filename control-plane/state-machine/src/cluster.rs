@@ -5,6 +5,7 @@
 //!  nodes (bootstrap, join, change, report) ─► registry ─► placement          holds
 //! ```
 pub mod acme;
+pub mod brakes;
 pub(crate) mod holds;
 pub(crate) mod nodes;
 pub(crate) mod observations;

@@ -112,11 +112,13 @@ pub enum Table {
     Observation = 61,
     /// `OauthClient::refresh_token_key` → `RefreshTokenRecord`
     RefreshToken = 63,
+    /// submitter, 0, user → `BrakeRecord`
+    Brake = 64,
 }
 
 impl Table {
     /// All tables.
-    pub const ALL: [Table; 46] = [
+    pub const ALL: [Table; 47] = [
         Table::Message,
         Table::Recipient,
         Table::Dedupe,
@@ -163,6 +165,7 @@ impl Table {
         Table::DmarcReceived,
         Table::Observation,
         Table::RefreshToken,
+        Table::Brake,
     ];
 
     /// Returns the table with this on-disk number.

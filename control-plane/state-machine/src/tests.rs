@@ -8,6 +8,7 @@ use sealane_types::{GroupId, MessageId, ShardId};
 use std::collections::{BTreeMap, BTreeSet};
 
 mod acme;
+mod brakes;
 mod certified;
 mod clock;
 mod cluster_version;

@@ -23,6 +23,8 @@ pub(crate) fn event(event: &v1::Event, id: &str, hostname: &str) -> Value {
         Kind::Delayed => ("DeliveryDelay", "deliveryDelay", delay(event)),
         Kind::Bounced | Kind::Suppressed => ("Bounce", "bounce", bounce(event, id)),
         Kind::Complained => ("Complaint", "complaint", complaint(event, id)),
+        // SES has no such event.
+        Kind::Braked => ("Brake", "brake", json!({})),
         // No webhook wants an event without a kind.
         Kind::Deleted | Kind::Unspecified => ("Reject", "reject", json!({ "reason": event.reason })),
     };

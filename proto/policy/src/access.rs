@@ -24,6 +24,9 @@ mod shadow;
 mod values;
 mod yaml;
 
+pub(crate) use check::check_rate;
+pub(crate) use yaml::parse_rate;
+
 pub(crate) use check::{check, check_rules, is_name};
 pub(crate) use condition::RESULTS;
 pub(crate) use content_reads::{WholeMessage, comparable, is_field_name};

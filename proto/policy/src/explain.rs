@@ -283,7 +283,8 @@ fn rehearse(
     let mut envelope = draft.to_envelope(policy);
     let matches = flow::matches(policy, question, &facts, given, &draft, out)?;
     let rewrite = flow::rewrite(policy, question, &draft, &matches);
-    out.flow = matches.iter().map(|found| flow::step(found, rewrite.is_some())).collect();
+    let is_redirected = matches.iter().any(|found| found.rule.actions().any(|a| matches!(a, Action::RedirectTo(_))));
+    out.flow = matches.iter().map(|found| flow::step(found, rewrite.is_some(), is_redirected)).collect();
     let holding = matches.iter().find(|found| found.rule.actions().any(|a| matches!(a, Action::Hold(_))));
     out.held = holding.map(|found| Source::of_rule("Flow", found.rule.key()));
     let size = given.message.size.unwrap_or(0);
@@ -311,14 +312,16 @@ fn rehearse(
         if envelope.is_copy(recipient.number) {
             let copy = plan.copies.iter().find(|(to, _)| to == recipient.named());
             delivery.copy = copy.map(|(_, rule)| Source::of_rule("Flow", rule.key()));
-        } else if recipient.mailbox != named {
+        } else if recipient.mailbox != named && !envelope.is_redirected() {
             delivery.alias = Some(addresses::expanding_field(policy, &named));
         }
         out.deliveries.push(delivery);
     }
     providers::explain(policy, client.submitter, out);
     let applied = protection::explain(policy, &draft, (author, &authors), given, &mut envelope, out)?;
-    out.deliveries.drain(own_count..draft.recipients().len());
+    if plan.targets.is_empty() {
+        out.deliveries.drain(own_count..draft.recipients().len());
+    }
     content::explain(policy, &draft, given, &applied, out)
 }
 

@@ -134,7 +134,7 @@ pub(crate) fn restricts(rule: &v1::FlowRule) -> bool {
                 | Action::Encrypt(_)
                 | Action::Sign
         )
-    }) && !has(|a| matches!(a, Action::CopyTo(_) | Action::Route(_) | Action::RewriteFrom(_)))
+    }) && !has(|a| matches!(a, Action::CopyTo(_) | Action::RedirectTo(_) | Action::Route(_) | Action::RewriteFrom(_)))
 }
 
 /// Returns the name of a rule within its document.

@@ -84,6 +84,7 @@ pub use set::{
 pub use snapshot::PolicySnapshot;
 pub use submitter::{
     api_keys::{ApiKey, RevokedApiKeys, check_unique_api_keys, keep_api_keys, lists_api_keys, new_api_key},
+    brake::brake_rate,
     certificates::PresentedCertificate,
     index::Submitters,
     networks::trusts_addresses,

@@ -145,7 +145,7 @@ impl PolicySnapshot {
     /// that might copy or route it there counts.
     pub(crate) fn may_reach_tenant(&self, recipients: &[v1::Recipient]) -> bool {
         let may_lead = |action| match action {
-            Action::CopyTo(_) => true,
+            Action::CopyTo(_) | Action::RedirectTo(_) => true,
             Action::Route(route) => leads_to_tenant(route),
             _ => false,
         };

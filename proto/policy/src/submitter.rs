@@ -1,5 +1,6 @@
 //! Submitter documents: who may submit mail, with which credentials, and as whom.
 pub(crate) mod api_keys;
+pub(crate) mod brake;
 pub(crate) mod certificates;
 mod check;
 pub(crate) mod index;

@@ -21,7 +21,7 @@ const MAX_NAME_BYTES: usize = 64;
 const MAX_SUBMITTERS: usize = 1000;
 
 /// Returns the values of `events`.
-fn event_words() -> [(&'static str, EventKind); 7] {
+fn event_words() -> [(&'static str, EventKind); 8] {
     EventKind::OUTCOMES.map(|kind| (kind.word(), kind))
 }
 

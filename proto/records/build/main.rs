@@ -45,6 +45,7 @@ const PROTOS: &[&str] = &[
     "clock",
     "relay_health",
     "monitoring",
+    "brakes",
 ];
 
 fn main() -> Result<()> {
@@ -83,6 +84,7 @@ fn main() -> Result<()> {
         .boxed(".sealane.v1.CommandReply.result.acme")
         .boxed(".sealane.v1.CommandReply.result.refresh_token")
         .boxed(".sealane.v1.Command.op.acme")
+        .boxed(".sealane.v1.Command.op.brake")
         .boxed(".sealane.v1.Command.op.learnt_key")
         .boxed(".sealane.v1.Command.op.put_observation")
         .boxed(".sealane.v1.ProtectionDocument.learning")

@@ -17,7 +17,7 @@ impl Event {
 
 impl Kind {
     /// The kinds that an outcome can have.
-    pub const OUTCOMES: [Self; 7] = [
+    pub const OUTCOMES: [Self; 8] = [
         Self::Accepted,
         Self::Delivered,
         Self::Delayed,
@@ -25,6 +25,7 @@ impl Kind {
         Self::Complained,
         Self::Suppressed,
         Self::Deleted,
+        Self::Braked,
     ];
 
     /// Returns the word by which users know the kind.
@@ -38,6 +39,7 @@ impl Kind {
             Self::Complained => "complained",
             Self::Suppressed => "suppressed",
             Self::Deleted => "deleted",
+            Self::Braked => "braked",
         }
     }
 }

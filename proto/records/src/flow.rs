@@ -14,6 +14,11 @@ impl v1::FlowDelivery {
 }
 
 impl v1::Envelope {
+    /// Whether `redirectTo` has replaced the recipients.
+    pub fn is_redirected(&self) -> bool {
+        self.plan.as_ref().is_some_and(|plan| plan.is_redirected)
+    }
+
     /// Whether the recipient with this number was added by `copyTo`.
     pub fn is_copy(&self, recipient: u32) -> bool {
         self.flow.as_ref().is_some_and(|flow| flow.is_copy(recipient))
@@ -63,6 +68,11 @@ impl v1::EntryRecord {
     /// Returns the Flow rules that acted on the message, as "document/rule".
     pub fn flow_rules(&self) -> &[String] {
         self.flow.as_ref().map_or(&[], |flow| &flow.rules)
+    }
+
+    /// Returns the rule that has replaced the message's recipients, if one has.
+    pub fn redirecting_rule(&self) -> Option<&str> {
+        Some(self.flow.as_ref()?.redirected_by.as_str()).filter(|rule| !rule.is_empty())
     }
 
     /// Returns the actions of those rules that were left out to preserve protection.

@@ -16,6 +16,7 @@ pub mod v1 {
 
 pub mod access;
 mod body_check;
+mod brake;
 mod capacity;
 mod convert;
 mod daily_accounts;
@@ -47,6 +48,7 @@ mod verdict;
 pub mod versions;
 mod visibility;
 pub use body_check::{BodyCheck, BodyHasher};
+pub use brake::Tally;
 pub use convert::{FieldError, domain_of, message_id};
 pub use daily_accounts::AccountHolder;
 pub use handling::with_reason;

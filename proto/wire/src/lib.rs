@@ -16,7 +16,7 @@ pub mod v1 {
 }
 
 pub use sealane_records::{AccountHolder, Redundancy, Secret, Secrets, gates, reports, versions};
-pub use sealane_records::{BodyCheck, BodyHasher, LetterObstacle, Origin};
+pub use sealane_records::{BodyCheck, BodyHasher, LetterObstacle, Origin, Tally};
 pub use sealane_records::{
     COPY_HOLD, DESCRIPTORS, FieldError, QUARANTINE_HOLD, RELAY_DEATH_HOLD, domain_of, message_id,
 };

@@ -34,6 +34,7 @@
 mod acme;
 mod any_node;
 mod backoff;
+mod brakes;
 mod coordinator;
 mod deliver;
 mod health;
@@ -58,6 +59,7 @@ mod usage;
 
 pub use acme::AcmeClient;
 pub use any_node::AnyNode;
+pub use brakes::BrakeClient;
 pub use coordinator::{CoordinatorClient, GrantedQuotas};
 pub use deliver::{BodyStream, DeliverClient, FetchError, LeasedWork, Renewal};
 pub use health::HealthClient;

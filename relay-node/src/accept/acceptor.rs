@@ -2,6 +2,7 @@
 use super::{
     RefusalLog, Refused,
     body::Budget,
+    brakes::Brakes,
     checks::{Inspector, RecipientVerifier, RefusalPacer, ReportSlots, TrustCache},
     quotas::{QuotaUsage, Quotas},
     submit::{Handover, Queue},
@@ -10,7 +11,7 @@ use crate::{
     auth::throttle::Throttle, config::RelayNodeConfig, metrics::IngressMetrics, protection::Protector,
     queue::callout::CalloutClient, resolve::Resolver,
 };
-use sealane_client::{SubmitClient, SuppressionClient, ThrottleClient, UsageClient};
+use sealane_client::{BrakeClient, SubmitClient, SuppressionClient, ThrottleClient, UsageClient};
 use sealane_directory::Directories;
 use sealane_evidence::SigningKey;
 use sealane_policy::PolicySnapshot;
@@ -48,6 +49,7 @@ pub struct Acceptor {
     pub(super) refusal_pacer: RefusalPacer,
     pub(super) report_slots: ReportSlots,
     pub(super) quotas: Quotas,
+    pub(crate) brakes: Arc<Brakes>,
     /// The directories, which logins share with recipients.
     pub(crate) directories: Arc<Directories>,
     pub(crate) refusals: RefusalLog,
@@ -78,6 +80,8 @@ pub(crate) struct Services {
     pub(crate) suppressions: SuppressionClient,
     /// Tells how much of their quotas submitters use.
     pub(crate) usage: UsageClient,
+    /// Adds up the recipients of logins that have a brake.
+    pub(crate) brakes: BrakeClient,
     /// Asks next hops whether recipients exist.
     pub(crate) callouts: CalloutClient,
     pub(crate) directories: Arc<Directories>,
@@ -117,6 +121,7 @@ impl Acceptor {
             refusal_pacer: RefusalPacer::default(),
             report_slots: ReportSlots::default(),
             quotas: Quotas::new(services.usage),
+            brakes: Brakes::new(services.brakes),
             directories: services.directories,
             refusals: RefusalLog::default(),
             inspector: services.inspector,

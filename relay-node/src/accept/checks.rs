@@ -6,6 +6,7 @@
 mod access;
 mod authors;
 mod automatic_reply;
+mod brake;
 mod budget;
 mod callout;
 mod certified;
@@ -180,6 +181,8 @@ ordered_checks! {
     certified_size: certified::CertifiedSize,
     // This follows the Flow rules, which certify only a message that has no such mark.
     signed_reply: certified::SignedReply,
+    // Mail that a check above refuses does not count.
+    brake: brake::Brake,
     // This comes last, so that a report which another check refuses causes no event.
     reports: reports::Reports,
     #[cfg(test)]

@@ -27,7 +27,8 @@ use crate::{
 use anyhow::Context;
 use prometheus_client::registry::Registry;
 use sealane_client::{
-    CoordinatorClient, DeliverClient, HealthClient, MonitoringClient, RefusalClient, ThrottleClient, UsageClient,
+    BrakeClient, CoordinatorClient, DeliverClient, HealthClient, MonitoringClient, RefusalClient, ThrottleClient,
+    UsageClient,
 };
 use sealane_directory::{Directories, DirectoryMetrics};
 use sealane_runtime::{ports::Ports, server_trust::Roots};
@@ -119,6 +120,7 @@ impl Services {
             throttle: ThrottleClient::start(members(), tasks.tracker(), tasks.end()),
             suppressions: cluster.suppressions.clone(),
             usage: UsageClient::new(members()),
+            brakes: BrakeClient::new(members()),
             callouts,
             directories: Arc::new(directories),
             inspector,

@@ -15,7 +15,9 @@ use crate::{
     resolve::{Resolver, ResolverOptions},
 };
 use prometheus_client::registry::Registry;
-use sealane_client::{DeliverClient, Members, SubmitClient, SuppressionClient, ThrottleClient, UsageClient};
+use sealane_client::{
+    BrakeClient, DeliverClient, Members, SubmitClient, SuppressionClient, ThrottleClient, UsageClient,
+};
 use sealane_content::MAX_MESSAGE_BYTES;
 use sealane_evidence::SigningKey;
 use sealane_policy::PolicySnapshot;
@@ -101,6 +103,7 @@ pub(crate) fn accept_services(members: Members, policy: Policy, stop: &Cancellat
         resolver,
         throttle: ThrottleClient::start(members.clone(), &tasks, stop.clone()),
         suppressions: SuppressionClient::new(members.clone()),
+        brakes: BrakeClient::new(members.clone()),
         usage: UsageClient::new(members),
         callouts: CalloutClient::new().0,
         directories: Arc::default(),

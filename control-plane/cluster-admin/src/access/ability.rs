@@ -24,6 +24,9 @@ pub enum Ability {
     ChangeLink,
     /// Hold or release a destination, including the mail that arrives later.
     HoldDestination,
+    SeeBrakes,
+    /// End the brake of a login, which releases its mail.
+    EndBrake,
     SeeFailingRoutes,
     /// See TLS summaries, refusals and reports.
     SeeTls,
@@ -61,6 +64,8 @@ impl Ability {
             Self::Change(_) => &["/sealane.v1.Admin/ChangeMessages"],
             Self::ChangeLink => &["/sealane.v1.Admin/ChangeLink"],
             Self::HoldDestination => &["/sealane.v1.Admin/HoldDestination"],
+            Self::SeeBrakes => &["/sealane.v1.Brakes/ListBrakes"],
+            Self::EndBrake => &["/sealane.v1.Brakes/EndBrake"],
             Self::SeeFailingRoutes => &["/sealane.v1.Admin/ListFailingRoutes"],
             Self::SeeTls => &[
                 "/sealane.v1.History/SummarizeTls",

@@ -7,7 +7,12 @@ use crate::{CallError, Cluster, NODE_TIMEOUT, cluster::within, states::Recipient
 use sealane_types::MessageId;
 use sealane_wire::{
     domain_of,
-    v1::{self, admin_client::AdminClient, change_messages_request::Action, queued_recipient::Reason},
+    v1::{
+        self,
+        admin_client::AdminClient,
+        change_messages_request::Action,
+        queued_recipient::{HoldCause, Reason},
+    },
 };
 use std::collections::BTreeMap;
 
@@ -21,6 +26,11 @@ pub struct Change {
     pub destination: String,
     /// The Submitter whose messages are selected. Empty: all messages.
     pub submitter: String,
+    /// The login whose messages are selected, as far as its brake holds them.
+    pub braked_login: Option<v1::SenderLogin>,
+    /// The earliest time of acceptance of a selected message, and the time before which it must lie, in Unix milliseconds.
+    pub since_ms: u64,
+    pub until_ms: Option<u64>,
     /// Whether only what a restore or `force-new-cluster` has held is released.
     pub only_recovered: bool,
     /// Whether only messages are released that nothing but a person has held.
@@ -107,7 +117,7 @@ impl Cluster {
         let mut selection = Selection { gaps: survey.gaps(&[], holders.keys().copied()), ..Selection::default() };
         let filter = v1::ListQueueRequest {
             destination: change.destination.clone(),
-            submitter: change.submitter.clone(),
+            submitter: change.braked_login.as_ref().map_or(&change.submitter, |login| &login.submitter).clone(),
             ..Default::default()
         };
         for (shard, node) in holders {
@@ -186,6 +196,8 @@ impl Change {
     /// Whether the change applies to a listed message. An older node lists those of all submitters.
     fn selects(&self, m: &v1::QueuedMessage) -> bool {
         (self.submitter.is_empty() || m.submitter == self.submitter)
+            && (self.braked_login.is_none() || m.braked_login == self.braked_login)
+            && (self.since_ms..self.until_ms.unwrap_or(u64::MAX)).contains(&m.accepted_at_ms)
             && (!self.only_recovered || m.recipients.iter().any(|r| r.is_held_by_recovery))
             && (!self.only_held || self.is_held(m))
             && applies_to(self.action, m)
@@ -198,7 +210,7 @@ impl Change {
     ) -> impl Iterator<Item = &'a v1::QueuedRecipient> + Clone {
         m.recipients.iter().filter(|r| {
             self.action == Action::Release
-                && (RecipientState::of(r) == RecipientState::Held || r.is_held_after_attempt)
+                && can_be_released(r)
                 && (self.destination.is_empty() || domain_of(&r.mailbox) == self.destination)
                 && (!self.only_recovered || r.is_held_by_recovery)
         })
@@ -214,11 +226,16 @@ impl Change {
     }
 }
 
+/// Whether a recipient has a hold that a release lifts. That of a brake is none.
+fn can_be_released(r: &v1::QueuedRecipient) -> bool {
+    (RecipientState::of(r) == RecipientState::Held && r.hold_cause() != HoldCause::Brake) || r.is_held_after_attempt
+}
+
 /// Whether an action would change anything about a message.
 fn applies_to(action: Action, m: &v1::QueuedMessage) -> bool {
     let is = |state| m.recipients.iter().any(|r| RecipientState::of(r) == state);
     match action {
-        Action::Release => is(RecipientState::Held) || m.recipients.iter().any(|r| r.is_held_after_attempt),
+        Action::Release => m.recipients.iter().any(can_be_released),
         Action::Retry => {
             // The connections may be waiting for a silent host, and a retry replaces those.
             let is_blocked = |r: &v1::QueuedRecipient| matches!(r.reason_kind(), Reason::Paused | Reason::Connections);

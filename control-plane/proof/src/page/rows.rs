@@ -9,6 +9,7 @@ const SENDER: Labels = &[("from", "Sender")];
 const ANSWERER: Labels = &[("pickup-answer", "Answer on the pick-up page from")];
 const MESSAGE: Labels = &[
     ("workload", "Handed in by the Kubernetes workload"),
+    ("redirected-by", "Sent to other recipients than the sender gave, by the rule"),
     ("given-from", "Handed in under the address"),
     ("given-author", "Author that the sender gave"),
     ("written-author", "Author that a rule of the server wrote"),

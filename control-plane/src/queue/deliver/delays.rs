@@ -177,11 +177,15 @@ impl ResultRecorder {
         }
         let policy = self.policy.current().parsed;
         let gaps = self.groups.clock().gaps();
+        let brakes = self.dispatch.brakes();
         let mut found = ScannedPage { next, ..Default::default() };
         for message in page {
             let stale = Letters::of(&self.proposer, message.id).stale_holds(&message);
             if !stale.is_empty() {
                 found.stale_holds.push((message.id, stale));
+            }
+            if brakes.holding(message.record.entry.as_ref()).is_some() {
+                continue;
             }
             let mut late = late(&message, &policy, now, &gaps);
             if !late.is_empty() {

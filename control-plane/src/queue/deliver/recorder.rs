@@ -330,7 +330,7 @@ impl Expire for ResultRecorder {
         let Some(group) = self.group_of(id) else {
             return false;
         };
-        let message = match queries::message(&group.store().reader(), id) {
+        let mut message = match queries::message(&group.store().reader(), id) {
             Ok(Some(m)) => m,
             Ok(None) => return true,
             Err(e) => {
@@ -349,10 +349,11 @@ impl Expire for ResultRecorder {
         if !self.groups.may_expire() {
             return false;
         }
+        let braked = self.dispatch.brakes().apply(&mut message);
         if now < end {
             return self.expire_insecure(&group, &message).await;
         }
-        let results: Vec<v1::RecipientResult> = message
+        let mut results: Vec<v1::RecipientResult> = message
             .recipients
             .iter()
             .enumerate()
@@ -368,6 +369,11 @@ impl Expire for ResultRecorder {
                 ..Default::default()
             })
             .collect();
+        if let Some(login) = braked.filter(|_| !message.record.returned)
+            && Box::pin(self.expire_braked(&group, login, &mut message, &mut results)).await.is_err()
+        {
+            return false;
+        }
         let span = info_span!("queue.record", message.id = %id, epoch = 0);
         if let Some(trace) = message.record.trace.clone() {
             sealane_runtime::telemetry::set_parent(&span, &trace.into());

@@ -68,11 +68,12 @@ impl Grant {
 
     fn offers_at(&self, at: &TimeContext<'_>) -> Vec<Offer> {
         let reader = self.group.store().reader();
+        let brakes = self.dispatch.brakes();
         let mut out = Vec::with_capacity(self.batch.items.len());
         for item in &self.batch.items {
             let message = match queries::message(&reader, item.id) {
-                Ok(Some(m)) => m,
-                Ok(None) => continue,
+                Ok(Some(m)) if brakes.holding(m.record.entry.as_ref()).is_none() => m,
+                Ok(_) => continue,
                 Err(e) => {
                     tracing::error!(message_id = %item.id, error = %e, "message unreadable");
                     continue;

@@ -17,10 +17,14 @@ pub(super) use relays::{Relay, RelayInfo};
 pub(super) use shards::Build;
 pub(super) use time::TimeContext;
 
-use super::suspects::Isolation;
+use super::{braked::BrakedMessages, suspects::Isolation};
+use crate::queue::brakes::Brakes;
 use sealane_scheduler::Scheduler;
 use sealane_types::{GroupId, MessageId};
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::{
+    collections::{BTreeMap, HashMap, HashSet},
+    sync::Arc,
+};
 
 /// A lease that the index tracks. `end` is its deadline on the monotonic clock; the stored deadline
 /// `until_ms` serves only to detect a renewal.
@@ -48,6 +52,7 @@ struct Shard {
     /// The messages that an operator asked to retry now. Reloading one ends the back-off of its
     /// destinations.
     retried: HashSet<MessageId>,
+    braked: BrakedMessages,
     /// The active leases that this node knows of.
     leases: HashMap<MessageId, Vec<TrackedLease>>,
     /// A lower bound on the shard's message ids, at which scans start. An id from a relay with a
@@ -72,6 +77,8 @@ pub(super) struct Index {
     pub(super) stalls: super::stalls::Stalls,
     /// The revision of the policy whose providers, routes and bulk submitters the scheduler has.
     pub(super) policy_revision: u64,
+    /// The brakes with which the shards are indexed.
+    pub(super) brakes: Arc<Brakes>,
     shards: BTreeMap<GroupId, Shard>,
     /// The number of builds started so far.
     builds: u64,

@@ -8,7 +8,7 @@ use super::{
     sender,
     words::{WaitReason, deferred, explain_block, explain_pause, format_reply, time, with},
 };
-use crate::raft::Group;
+use crate::{queue::brakes::Brakes, raft::Group};
 use sealane_policy::FinalRecipient;
 use sealane_policy::source_of;
 use sealane_runtime::clock::Now;
@@ -21,7 +21,7 @@ use sealane_wire::v1::{
     recipient_record::State,
 };
 use sealane_wire::{COPY_HOLD, QUARANTINE_HOLD};
-use std::collections::HashMap;
+use std::{collections::HashMap, sync::Arc};
 
 /// Maximum length of a reason, in bytes. The reasons for a message's ten thousand recipients must
 /// fit one reply.
@@ -66,6 +66,7 @@ pub(crate) struct Explainer<'a> {
     dispatch: &'a Dispatch,
     group: GroupId,
     rules: Rules,
+    brakes: Arc<Brakes>,
     now: Now,
     /// Whether this node leads the shard and has its delivery index.
     leads: bool,
@@ -79,6 +80,11 @@ impl Explainer<'_> {
     /// Returns the time to which the explanations refer.
     pub(crate) fn now(&self) -> Now {
         self.now
+    }
+
+    /// Returns the login of a message, if its brake holds it.
+    pub(crate) fn braked_login(&self, m: &StoredMessage) -> Option<v1::SenderLogin> {
+        self.brakes.holding(m.record.entry.as_ref())
     }
 
     /// Adds their plans to the first recipients of `m` that have no final result.
@@ -110,6 +116,16 @@ impl Explainer<'_> {
             return Explanation::default();
         };
         let gaps = self.dispatch.gaps();
+        if let Some(login) = self.braked_login(m).filter(|_| r.state() == State::Waiting) {
+            let login = sanitize(login.to_string().as_bytes(), MAX_REASON_BYTES / 2);
+            return Explanation {
+                reason_kind: Reason::Held,
+                reason: format!("held by the brake of {login}"),
+                hold_cause: HoldCause::Brake,
+                expires_at_ms: m.record.steered_expiry(r, gaps.expiry(&m.record)),
+                failure_offset: 0,
+            };
+        }
         let schedule = self.rules.policy.retry(domain);
         let mut expires = expires_at(&gaps, &m.record, r, || schedule.tls_lifetime_ms);
         if r.state() != State::Held {
@@ -153,6 +169,9 @@ impl Explainer<'_> {
             }
         };
         let (kind, mut text) = why;
+        if r.state() == State::Held && self.braked_login(m).is_some() {
+            text.insert_str(0, "held by the brake of its login, and also ");
+        }
         if text.len() > MAX_REASON_BYTES {
             text.truncate(text.floor_char_boundary(MAX_REASON_BYTES));
             text.push('…');
@@ -295,6 +314,7 @@ impl Dispatch {
             dispatch: self,
             group: group.id(),
             rules: self.rules(),
+            brakes: self.brakes(),
             now: self.now(),
             leads,
             led,

@@ -141,8 +141,9 @@ impl Dispatch {
         }
     }
 
-    /// Reloads the held destinations from group 0, and adds those that relays have reported.
+    /// Reloads the brakes and the held destinations from group 0, and adds those that relays have reported.
     pub(super) fn refresh_holds(&self) {
+        self.refresh_brakes();
         let reported = self.0.reported_holds.lock().expect("no panic while held");
         let reported = reported.destinations().iter().map(|name| (name.clone(), REPORTED_HOLD.to_owned()));
         let meta = self.0.groups.meta();

@@ -134,8 +134,9 @@ impl Dispatch {
             return ((why, error.map(|e| e.cause.to_string()).unwrap_or_default()), offset);
         }
         if held == most {
-            let text = "held by an operator or a rule, or after relay nodes died";
-            return (((Reason::Held, text.to_owned()), String::new()), 0);
+            let brake = if self.brakes().is_any_on() { "a brake, " } else { "" };
+            let text = format!("held by {brake}an operator or a rule, or after relay nodes died");
+            return (((Reason::Held, text), String::new()), 0);
         }
         let why = (Reason::Delivering, "being delivered".to_owned());
         (self.with_recent_trouble(why, destination, now), 0)

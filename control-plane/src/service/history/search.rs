@@ -7,13 +7,14 @@ use crate::{
     config::HistoryConfig,
     members::proposer::Proposer,
     policy_view::PolicyView,
+    queue::{brakes::Brakes, dispatch::Dispatch},
     raft::{Group, Groups},
     search::SearchIndexes,
 };
 use bytes::Bytes;
 use prost::Message;
 use sealane_runtime::{grpc::Peer, identity::WorkloadId};
-use sealane_search::Query;
+use sealane_search::{Query, View};
 use sealane_state_machine::history::refusals;
 use sealane_types::{GroupId, MessageId};
 use sealane_wire::{
@@ -38,6 +39,21 @@ pub(crate) struct SearchRpc {
     pub(crate) policy: PolicyView,
     pub(crate) indexes: Arc<SearchIndexes>,
     pub(crate) history: HistoryConfig,
+    pub(crate) dispatch: Dispatch,
+}
+
+/// A caller's view, in which the mail that brakes hold is held.
+struct BrakedView(CallerView, Arc<Brakes>);
+
+impl View for BrakedView {
+    fn message(&self, mut message: v1::MessageHistory) -> Option<v1::MessageHistory> {
+        self.1.apply_to_history(&mut message);
+        self.0.message(message)
+    }
+
+    fn refusal(&self, refusal: RefusalRecord) -> Option<RefusalRecord> {
+        self.0.refusal(refusal)
+    }
 }
 
 fn invalid(error: FieldError) -> Status {
@@ -95,7 +111,9 @@ impl Search for SearchRpc {
         };
         let limit = r.limit.clamp(1, MAX_LIMIT) as usize;
         let indexes = self.indexes.clone();
-        let page = indexes.search(group, query, view, before, limit).await?;
+        let brakes = self.dispatch.brakes();
+        let query = if brakes.is_any_on() { query.with_holds_of_view() } else { query };
+        let page = indexes.search(group, query, BrakedView(view, brakes), before, limit).await?;
         let bytes = |id: MessageId| Bytes::copy_from_slice(id.as_bytes());
         Ok(Response::new(v1::ShardMessages {
             messages: page.messages,

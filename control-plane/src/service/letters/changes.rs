@@ -203,7 +203,7 @@ impl AdminRpc {
         };
         let mut steps = Vec::new();
         for n in recipients(letters, &m, target)? {
-            if kind == Kind::Held || !letters.is_destination_held(letters::mailbox(&m, n))? {
+            if kind == Kind::Held || !letters.is_held_in_group_zero(&m, n)? {
                 steps.push((n, kind.into()));
             }
         }

@@ -1,6 +1,6 @@
 //! The `Pickup` gRPC service, through which relays keep messages for pick-up and serve its pages.
 use crate::{
-    letters::{Letters, mailbox},
+    letters::Letters,
     members::proposer::Proposer,
     raft::{Group, Groups},
 };
@@ -96,8 +96,8 @@ impl Pickup for PickupRpc {
         let message = message.ok_or_else(|| Status::not_found("the message is finished"))?;
         let number = usize::try_from(request.recipient).unwrap_or(usize::MAX);
         check_available(&message.record, message.recipients.get(number))?;
-        if Letters::of(&self.proposer, id).is_destination_held(mailbox(&message, request.recipient))? {
-            return Err(Status::not_found("the destination is held"));
+        if Letters::of(&self.proposer, id).is_held_in_group_zero(&message, request.recipient)? {
+            return Err(Status::not_found("the destination is held, or the login's brake is on"));
         }
         let mut record = message.record;
         if request.size_only {

@@ -83,6 +83,9 @@ impl AdminRpc {
                 Action::Release => self.tell_holds(&ids, target, LetterStepKind::Released).await?,
                 _ => {}
             }
+            if matches!(r.action(), Action::Release | Action::Retry) {
+                reply.braked.extend(self.still_braked(group, changed.keys())?);
+            }
             for id in ids {
                 if changed.get(&id).is_some_and(|epoch| *epoch != 0) {
                     reply.after_attempt.push(id.to_string());
@@ -92,6 +95,24 @@ impl AdminRpc {
             }
         }
         Ok(reply)
+    }
+
+    /// Returns those of `ids` that a brake holds, as far as this node has them.
+    fn still_braked<'a>(
+        &self,
+        group: GroupId,
+        ids: impl Iterator<Item = &'a MessageId>,
+    ) -> Result<Vec<String>, Status> {
+        let brakes = self.dispatch.brakes();
+        let Some(group) = self.groups.group(group).filter(|_| brakes.is_any_on()) else {
+            return Ok(Vec::new());
+        };
+        let mut braked = Vec::new();
+        for id in ids {
+            let message = group.read(|tables| queries::message(tables, *id))?;
+            braked.extend(message.and_then(|m| brakes.holding(m.record.entry.as_ref())).map(|_| id.to_string()));
+        }
+        Ok(braked)
     }
 
     /// Returns a shard that this node leads.

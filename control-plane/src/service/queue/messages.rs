@@ -4,7 +4,12 @@ use crate::{caller_view::CallerView, queue::dispatch::reasons::Explainer, servic
 use sealane_runtime::blocking;
 use sealane_state_machine::queries::StoredMessage;
 use sealane_types::MessageId;
-use sealane_wire::v1::{self, queued_recipient::Reason, recipient_record::State, steer_op::Action};
+use sealane_wire::v1::{
+    self,
+    queued_recipient::{HoldCause, Reason},
+    recipient_record::State,
+    steer_op::Action,
+};
 use tonic::Status;
 
 pub(super) const DEFAULT_LIMIT: u32 = 100;
@@ -82,6 +87,7 @@ pub(super) fn queued(m: &StoredMessage, why: &mut Explainer<'_>, view: &CallerVi
     let envelope = m.record.envelope.clone().unwrap_or_default();
     let entry = m.record.entry.clone().unwrap_or_default();
     let now = why.now().wall_ms;
+    let braked_login = why.braked_login(m);
     let recipients = m.recipients.iter().zip(&envelope.recipients).enumerate().map(|(n, (r, given))| {
         let mut why = why.of(m, n);
         if why.reason_kind == Reason::Paused && view.scope.is_limited() {
@@ -94,7 +100,7 @@ pub(super) fn queued(m: &StoredMessage, why: &mut Explainer<'_>, view: &CallerVi
         let is_held = r.state() == State::Held || is_held_after_attempt;
         v1::QueuedRecipient {
             mailbox: given.mailbox.clone(),
-            state: state_name(r, now).to_owned(),
+            state: if why.hold_cause == HoldCause::Brake { "held" } else { state_name(r, now) }.to_owned(),
             attempts: r.attempts,
             due_at_ms: r.due_ms,
             last_reply: r.last_reply.clone(),
@@ -112,7 +118,7 @@ pub(super) fn queued(m: &StoredMessage, why: &mut Explainer<'_>, view: &CallerVi
             is_held_by_recovery: r.is_held_by_recovery,
             is_held_after_attempt,
             is_held_by_rule,
-            is_held_by_person: is_held && !is_held_by_rule && why.hold_cause == v1::queued_recipient::HoldCause::None,
+            is_held_by_person: is_held && !is_held_by_rule && why.hold_cause == HoldCause::None,
         }
     });
     v1::QueuedMessage {
@@ -125,6 +131,7 @@ pub(super) fn queued(m: &StoredMessage, why: &mut Explainer<'_>, view: &CallerVi
         recipients: recipients.collect(),
         submitter: entry.submitter,
         message_id: entry.message_id,
+        braked_login,
         reverse_path: envelope.reverse_path,
     }
 }

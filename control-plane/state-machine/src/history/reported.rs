@@ -1,4 +1,4 @@
-//! The events that relays report: refusals of suppressed recipients, late bounces and complaints.
+//! The events that are reported to a shard: refusals of suppressed recipients, late bounces, complaints and brakes.
 //! No change of the queue shows that one of them is a repetition, so each leaves a marker.
 use crate::{
     history::events,
@@ -16,10 +16,11 @@ const REPORT_WINDOW_MS: u64 = 30 * DAY_MS;
 const REFUSAL_WINDOW_MS: u64 = 2 * 3_600_000;
 
 /// Each kind of event, the first byte of its markers, and how long they are kept.
-const KINDS: [(Kind, u8, u64); 3] = [
+const KINDS: [(Kind, u8, u64); 4] = [
     (Kind::Bounced, 1, REPORT_WINDOW_MS),
     (Kind::Complained, 2, REPORT_WINDOW_MS),
     (Kind::Suppressed, 3, REFUSAL_WINDOW_MS),
+    (Kind::Braked, 4, REPORT_WINDOW_MS),
 ];
 
 /// Returns the key of an event's marker, or `None` if such an event is not to be recorded. A report

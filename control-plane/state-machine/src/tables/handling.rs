@@ -68,6 +68,8 @@ impl Table {
             Self::Suppression | Self::LearntKey => (Always, WhenDeleted, Removes),
             Self::TlsRefusal => (Encrypted, WhenChanged, Removes),
             Self::Throttle | Self::WarmUp => (Encrypted, WhenDeleted, NoAddress),
+            // Without this table, the mail that was past a limit trips its brake again.
+            Self::Brake => (Encrypted, WhenDeleted, Keeps),
             // A restored cluster has other surroundings, which it observes anew.
             Self::Observation => (Never, Eventually, NoAddress),
 

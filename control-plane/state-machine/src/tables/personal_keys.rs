@@ -19,7 +19,7 @@ impl Table {
     /// a person.
     pub const fn public_key_bytes(self) -> Option<usize> {
         match self {
-            Self::Policy | Self::Account | Self::TlsRefusal | Self::Suppression => Some(0),
+            Self::Policy | Self::Account | Self::TlsRefusal | Self::Suppression | Self::Brake => Some(0),
             // The bucket.
             Self::LearntKey => Some(2),
             // The day.

@@ -66,7 +66,7 @@ fn no_field_is_added_to_a_command_without_a_new_cluster_version() {
     }
     assert_eq!(
         counts,
-        [372, 667, 10, 31, 215, 296, 235, 226, 13, 12, 74, 162, 123, 182, 11, 460, 56, 780, 191],
+        [372, 667, 10, 31, 215, 296, 235, 226, 13, 12, 74, 162, 123, 182, 11, 460, 56, 780, 236],
         "give the new field the option `since`, with an unreleased version: no other count ever changes"
     );
 }

@@ -52,7 +52,7 @@ fn growth(table: Table) -> Growth {
         // As large as the cluster and its policy.
         | Table::Clock | Table::Cluster | Table::Node | Table::Placement | Table::Policy
         | Table::WebhookOrigin | Table::WebhookProgress | Table::RefreshToken
-        | Table::Hold => Growth::Bounded,
+        | Table::Hold | Table::Brake => Growth::Bounded,
         Table::TraceLog => Growth::Per(Event::LogEntry, 230),
         Table::Checkpoint => Growth::Per(Event::Day, 550),
         // This table stops growing after 400 days, which `daily_accounts.rs` tests.

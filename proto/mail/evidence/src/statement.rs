@@ -52,6 +52,9 @@ pub fn delivery(
     if entry.is_workload {
         s.line("workload", &entry.user);
     }
+    if let Some(rule) = entry.redirecting_rule() {
+        s.line("redirected-by", rule);
+    }
     s.line("size", &m.size.to_string());
     for (name, value) in manifest(&entry) {
         s.line(name, &value);

@@ -171,10 +171,7 @@ fn condition(x: &v1::AccessRule) -> Result<(), FieldError> {
 
 fn rate(x: &v1::AccessRule) -> Result<(), FieldError> {
     let Some(rate) = &x.rate else { return Ok(()) };
-    if !(1..=MAX_COUNTED).contains(&rate.most) || !(1_000..=DAY_MS).contains(&rate.per_ms) {
-        let why = format!("needs 1 to {MAX_COUNTED} messages in 1s to 1d");
-        return err("rate", why);
-    }
+    check_rate(rate.most, rate.per_ms, "messages").or_else(|why| err("rate", why))?;
     if !matches!(x.then(), Decision::Tempfail | Decision::Slow) {
         return err("rate", "goes with tempfail or slow: what comes too fast may come later");
     }
@@ -219,4 +216,12 @@ fn lists(x: &v1::AccessRule) -> Result<(), FieldError> {
         (_, score) if score > most => err("score", format!("{score} is never reached: all lists weigh {most}")),
         _ => Ok(()),
     }
+}
+
+/// Checks the bounds of a rate, which counts these `units`.
+pub(crate) fn check_rate(most: u32, per_ms: u64, units: &str) -> Result<(), String> {
+    if (1..=MAX_COUNTED).contains(&most) && (1_000..=DAY_MS).contains(&per_ms) {
+        return Ok(());
+    }
+    Err(format!("needs 1 to {MAX_COUNTED} {units} in 1s to 1d"))
 }

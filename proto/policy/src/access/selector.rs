@@ -111,6 +111,11 @@ impl Selector {
         Reach::of(&self.0, &addresses.to) != Reach::NONE
     }
 
+    /// Whether any condition depends on the recipient.
+    pub(crate) fn reads_recipient(&self) -> bool {
+        !self.0.spec().to.is_empty() || self.0.condition().is_some_and(|condition| condition.reads("to"))
+    }
+
     /// Whether the conditions choose `to` on this listener by its address, and ask for nothing else.
     pub(crate) fn selects_mailbox(&self, policy: &PolicySnapshot, listener_role: ListenerRole, to: &Mailbox) -> bool {
         if !self.0.is_for(listener_role) || !self.0.reads_only_recipient() {

@@ -236,7 +236,7 @@ fn host(text: &str) -> Result<String, String> {
 }
 
 /// Parses a rate such as `100/1h` or `100/h` into a count and a period in milliseconds.
-fn rate(text: &str) -> Result<(u32, u64), ConversionError> {
+pub(crate) fn parse_rate(text: &str) -> Result<(u32, u64), ConversionError> {
     let suggestion = "write how many may come in which time, such as 100/1h";
     let Some((most, time)) = text.split_once('/') else {
         return wrong("rate", suggestion);
@@ -292,7 +292,7 @@ impl YamlRule {
             Some(word) => parse_keyword("count", &word.0, COUNTED)?,
             None => false,
         };
-        let rate = match self.rate.as_deref().map(rate).transpose()? {
+        let rate = match self.rate.as_deref().map(parse_rate).transpose()? {
             Some((most, per_ms)) => {
                 Some(Rate { most, per_ms, per: per.iter().map(|per| (*per).into()).collect(), recipients })
             }

@@ -66,6 +66,10 @@ pub(super) fn sender(
         let by = field_of(name, "deduplicate");
         out.note(Fact::Traffic, "whether the message was sent before", by);
     }
+    if let Some(limit) = policy.submitters().brake(name) {
+        let by = field_of(name, "brake");
+        out.note_as(Fact::Traffic, format!("whether its login is held, by {by} of {}", crate::brake_rate(&limit)), by);
+    }
     if let Some(quota) = policy.submitters().quota(name) {
         let by = field_of(name, "quota");
         out.note_as(Fact::Traffic, format!("the queue, for {by} of {quota}"), by);

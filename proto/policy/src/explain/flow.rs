@@ -91,9 +91,9 @@ fn unknown(rule: &FlowRule, given: &Given<'_>) -> Option<String> {
 }
 
 /// Lists those actions of a rule that take effect.
-pub(super) fn step(found: &Match, has_new_author: bool) -> FlowStep {
+pub(super) fn step(found: &Match, has_new_author: bool, is_redirected: bool) -> FlowStep {
     let describe = |action| match action {
-        Action::Route(_) if found.recipients.is_empty() => None,
+        Action::Route(_) if found.recipients.is_empty() || (is_redirected && !found.rule.routes_anybody()) => None,
         Action::RewriteFrom(_) if !has_new_author => Some(format!("{action}, withheld to preserve protection")),
         _ => Some(action.to_string()),
     };

@@ -30,6 +30,8 @@ pub enum Action<'a> {
     Sign,
     /// Add these recipients, without telling the sender.
     CopyTo(&'a [String]),
+    /// Replace all recipients and copies with these, and name the recipients in a header field.
+    RedirectTo(&'a [String]),
     /// Hold the message for an operator, for this reason.
     Hold(&'a str),
     /// Deliver to the matching recipients by this route.
@@ -54,6 +56,7 @@ impl<'a> Action<'a> {
             encrypt: _,
             sign,
             copy_to,
+            redirect_to,
             hold,
             route,
         } = rule;
@@ -69,6 +72,7 @@ impl<'a> Action<'a> {
             (rule.encrypt() != v1::AskedEncryption::None).then_some(Self::Encrypt(rule.encrypt())),
             sign.then_some(Self::Sign),
             (!copy_to.is_empty()).then_some(Self::CopyTo(copy_to)),
+            (!redirect_to.is_empty()).then_some(Self::RedirectTo(redirect_to)),
             (!hold.is_empty()).then_some(Self::Hold(hold)),
             route.as_ref().map(Self::Route),
         ];
@@ -89,6 +93,7 @@ impl<'a> Action<'a> {
             Self::Encrypt(_) => "encrypt",
             Self::Sign => "sign",
             Self::CopyTo(_) => "copyTo",
+            Self::RedirectTo(_) => "redirectTo",
             Self::Hold(_) => "hold",
             Self::Route(_) => "route",
         }
@@ -100,6 +105,7 @@ impl<'a> Action<'a> {
             | Self::AddHeaders(_)
             | Self::SubjectPrefix(_)
             | Self::RewriteFrom(_)
+            | Self::RedirectTo(_)
             | Self::KeepReplyTo => true,
             Self::HideClient
             | Self::Certified
@@ -117,7 +123,7 @@ impl fmt::Display for Action<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())?;
         match self {
-            Self::RemoveHeaders(all) | Self::CopyTo(all) => write!(f, " {}", all.join(", ")),
+            Self::RemoveHeaders(all) | Self::CopyTo(all) | Self::RedirectTo(all) => write!(f, " {}", all.join(", ")),
             Self::AddHeaders(fields) => {
                 let fields = fields.iter().map(|h| format!("{}: {}", h.name, h.value));
                 write!(f, " {}", fields.collect::<Vec<_>>().join(", "))

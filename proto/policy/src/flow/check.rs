@@ -87,7 +87,7 @@ fn rule(x: &v1::FlowRule) -> Result<(), FieldError> {
         return err("followAliases", "cannot be false with a route, which goes by the final mailbox");
     }
     if Action::all(x).next().is_none() {
-        let all = "copyTo, subjectPrefix, removeHeaders, addHeaders, hideClient, hold, reject, rewriteFrom, \
+        let all = "copyTo, redirectTo, subjectPrefix, removeHeaders, addHeaders, hideClient, hold, reject, rewriteFrom, \
                    certified, encrypt, sign or route";
         return err("action", format!("is missing: write {all}"));
     }
@@ -128,7 +128,7 @@ fn action(action: Action<'_>) -> Result<(), FieldError> {
         }
         Action::RewriteFrom(address) => mailbox(address),
         Action::HideClient | Action::KeepReplyTo | Action::Certified | Action::Encrypt(_) | Action::Sign => Ok(()),
-        Action::CopyTo(addresses) => each(addresses, |address| mailbox(address)),
+        Action::CopyTo(addresses) | Action::RedirectTo(addresses) => each(addresses, |address| mailbox(address)),
         Action::Reject(text) if !text.is_ascii() => Err("a reply must be ASCII".to_owned()),
         Action::Hold(reason) | Action::Reject(reason) => one_line(reason, MAX_REASON_BYTES),
         Action::Route(route) => return crate::route::check(route),

@@ -2,7 +2,7 @@
 use super::{Action, FlowRule, Match, secrets::has_secret};
 use crate::{Destination, Encryption, PolicySnapshot, ProtectionRule};
 use sealane_records::v1;
-use sealane_types::Mailbox;
+use sealane_types::{MAX_RECIPIENTS, Mailbox};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 
 /// The combined effect of the matching rules, apart from their header edits. Where rules route
@@ -13,6 +13,12 @@ pub struct FlowPlan<'a> {
     pub(crate) copies: Vec<(Mailbox, &'a FlowRule)>,
     /// The aliases in `copyTo`.
     pub(crate) copy_aliases: BTreeSet<String>,
+    /// The mailboxes that replace all recipients and copies, with aliases expanded. Empty: the message is not redirected.
+    pub(crate) targets: Vec<Mailbox>,
+    /// The last rule that redirects it.
+    pub redirected_by: Option<&'a FlowRule>,
+    /// The aliases in `redirectTo`.
+    pub(crate) target_aliases: BTreeSet<String>,
     /// The reasons for holding the message.
     pub holds: Vec<String>,
     /// A rule that asks for certified delivery.
@@ -41,6 +47,15 @@ impl<'a> FlowPlan<'a> {
                             plan.copies.extend(all.into_iter().map(|mailbox| (mailbox, rule)));
                         }
                     }
+                    Action::RedirectTo(addresses) => {
+                        plan.redirected_by = Some(rule);
+                        for named in addresses.iter().flat_map(|a| Mailbox::parse(a)) {
+                            let all = expanded(policy, &named);
+                            plan.target_aliases.extend(all.iter().ne([&named]).then(|| named.to_string()));
+                            // Without any target, the message would go to its recipients.
+                            plan.targets.extend(if all.is_empty() { vec![named] } else { all });
+                        }
+                    }
                     Action::Certified => plan.certified_by = Some(rule),
                     Action::Encrypt(asked) => plan.encryption = plan.encryption.max(asked),
                     Action::Sign => plan.signs = true,
@@ -56,6 +71,9 @@ impl<'a> FlowPlan<'a> {
                 }
             }
         }
+        let mut targets = HashSet::new();
+        plan.targets.retain(|mailbox| targets.insert(policy.domains().identity(mailbox)));
+        plan.targets.truncate(MAX_RECIPIENTS);
         if !plan.copies.is_empty() {
             let mut known: HashSet<_> = mailboxes.iter().map(|m| policy.domains().identity(m)).collect();
             plan.copies.retain(|(mailbox, _)| known.insert(policy.domains().identity(mailbox)));
@@ -88,7 +106,7 @@ fn without_limits(route: &v1::Route) -> v1::Route {
     v1::Route { limits: None, fallbacks: route.fallbacks.iter().map(without_limits).collect(), ..route.clone() }
 }
 
-/// Returns the mailboxes behind an address of `copyTo`. An alias that is too large to expand is
+/// Returns the mailboxes behind an address of `copyTo` or `redirectTo`. An alias that is too large to expand is
 /// passed on as it is, so that a fault of the copy does not refuse the message.
 fn expanded(policy: &PolicySnapshot, named: &Mailbox) -> Vec<Mailbox> {
     policy.domains().mailboxes(named).unwrap_or_else(|_| vec![named.clone()])

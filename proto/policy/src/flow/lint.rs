@@ -52,6 +52,9 @@ fn is_own(pattern: &str, policy: &PolicySnapshot) -> bool {
 fn about(action: Action<'_>, when: &v1::AccessRule, policy: &PolicySnapshot) -> Vec<String> {
     match action {
         Action::CopyTo(addresses) => mailboxes(addresses).flat_map(|mailbox| about_copy(&mailbox, policy)).collect(),
+        Action::RedirectTo(addresses) => {
+            mailboxes(addresses).filter_map(|mailbox| about_unknown(&mailbox, policy)).collect()
+        }
         Action::RewriteFrom(address) => about_new_sender(address, when, policy),
         Action::Route(route) => about_route(route, when, policy),
         Action::RemoveHeaders(names) => {
@@ -103,11 +106,14 @@ fn mailboxes(addresses: &[String]) -> impl Iterator<Item = Mailbox> {
     addresses.iter().filter_map(|a| Mailbox::parse(a).ok())
 }
 
+fn about_unknown(mailbox: &Mailbox, policy: &PolicySnapshot) -> Option<String> {
+    let is_served = mailbox.domain().is_some_and(|d| policy.domains().serves(d));
+    (is_served && policy.domains().accepts(mailbox).is_err())
+        .then(|| format!("{mailbox} is in no `recipients`: does the mailbox exist?"))
+}
+
 fn about_copy(mailbox: &Mailbox, policy: &PolicySnapshot) -> Vec<String> {
-    let mut out = Vec::new();
-    if mailbox.domain().is_some_and(|d| policy.domains().serves(d)) && policy.domains().accepts(mailbox).is_err() {
-        out.push(format!("{mailbox} is in no `recipients`: does the mailbox exist?"));
-    }
+    let mut out = Vec::from_iter(about_unknown(mailbox, policy));
     let behind = policy.domains().addresses_behind(mailbox);
     for content in policy.contents().iter().map(|rule| rule.document()) {
         let to = crate::address::AddressPatterns::restricting(&content.to);

@@ -198,6 +198,20 @@ impl Candidate {
 }
 
 impl FlowRule {
+    /// Whether the rule has a route, and no condition on the recipient.
+    pub(crate) fn routes_anybody(&self) -> bool {
+        self.route().is_some() && !self.selector.reads_recipient()
+    }
+
+    /// Whether the rule routes `mailbox` by its address, in any mail of this `submitter` or of other servers.
+    pub(crate) fn routes_to(&self, policy: &PolicySnapshot, submitter: Option<&str>, mailbox: &Mailbox) -> bool {
+        let role = if submitter.is_some() { ListenerRole::Submission } else { ListenerRole::Mx };
+        let submitters = &self.spec.submitters;
+        self.route().is_some()
+            && (submitters.is_empty() || submitters.iter().any(|name| Some(name.as_str()) == submitter))
+            && self.selector.selects_mailbox(policy, role, mailbox)
+    }
+
     /// Whether the conditions match that need neither the recipient, a lookup nor the content.
     fn may_match(&self, facts: &Facts<'_>, from: Option<&CanonicalAddress>) -> bool {
         let submitters = &self.spec.submitters;

@@ -104,6 +104,45 @@ next hop   MX records of vault.example (default)"
 }
 
 #[test]
+fn a_redirection_applies_to_all_listeners_and_replaces_copies_and_routes() {
+    let rules = flow(&[
+        "name: test, redirectTo: [ward@clinic.example, ann@clinic.example]",
+        "name: copy, listener: [mx, submission], copyTo: vault@b.example",
+        "name: partner, listener: [mx, submission], to: [x@b.example, cid@clinic.example], route: partner.b.example",
+        "name: own, ownMail: true, route: bounces.example",
+    ]);
+    let documents = read(&rules).unwrap();
+    assert_eq!(read(&to_yaml(&documents)).unwrap(), documents);
+    for asked in [question("bob@clinic.example", "x@b.example", Listener::Submission), inbound("bob@clinic.example")] {
+        let text = crate::explain(&policy(&rules), &asked).to_string();
+        let lines =
+            Vec::from_iter(text.lines().filter(|line| line.starts_with("to ") || line.starts_with("next hop ")));
+        let hop = "next hop   imap.clinic.example:25 (Domain/clinic.example: route)";
+        assert_eq!(lines, ["to         ann@clinic.example", hop, "to         bob@clinic.example", hop]);
+    }
+}
+
+#[test]
+fn redirected_mail_takes_a_route_that_is_for_any_recipient_or_for_its_target() {
+    for (conditions, is_taken) in [
+        ("submitter: shop, from: '@clinic.example'", true),
+        ("submitter: shop, to: qa@c.example", true),
+        ("submitter: other, to: qa@c.example", false),
+        ("submitter: shop, to: x@b.example", false),
+        ("submitter: shop, if: \"to == 'x@b.example'\"", false),
+    ] {
+        let rules = flow(&[
+            "name: test, redirectTo: qa@c.example",
+            &format!("name: way, {conditions}, route: catcher.example"),
+        ]);
+        let text =
+            crate::explain(&policy(&rules), &question("bob@clinic.example", "x@b.example", Listener::Submission))
+                .to_string();
+        assert_eq!(text.contains("catcher.example") || text.contains("way: route"), is_taken, "{text}");
+    }
+}
+
+#[test]
 fn a_rule_asks_for_certified_delivery_of_submissions_only() {
     let rule = flow(&["name: r, if: \"subject.startsWith('[certified]')\", certified: true"]);
     let documents = read(&rule).unwrap();

@@ -128,6 +128,10 @@ struct YamlFlowRule {
     /// Also delivers the message to these addresses.
     #[serde(default, skip_serializing_if = "Words::is_empty")]
     copy_to: Words,
+    /// Delivers the message to these addresses instead of its recipients and copies. Without `listener`, the rule then
+    /// applies to submissions too. See docs/flow.md#keep-a-staging-system-from-reaching-customers.
+    #[serde(default, skip_serializing_if = "Words::is_empty")]
+    redirect_to: Words,
     /// Keeps the message in the queue until an operator releases it. The text is shown as the
     /// reason. See docs/operations.md#waiting-mail.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -207,9 +211,14 @@ impl YamlFlowRule {
         if when.listener.is_empty() && (!submitters.is_empty() || self.certified || self.hide_client || protects) {
             when.listener.push(Listener::Submission.into());
         }
+        if when.listener.is_empty() && when.via.is_empty() && !self.redirect_to.is_empty() && !self.own_mail {
+            when.listener.extend([Listener::Mx, Listener::Submission].map(i32::from));
+        }
         let mailbox = |field, text: &str| stored_mailbox(text).or_else(|e| wrong(field, e));
         let copy_to = self.copy_to.into_texts();
         let copy_to = copy_to.iter().map(|address| mailbox("copyTo", address));
+        let redirect_to = self.redirect_to.into_texts();
+        let redirect_to = redirect_to.iter().map(|address| mailbox("redirectTo", address));
         let field = |(Word(name), Word(value))| HeaderField { name, value };
         Ok(FlowRule {
             when: Some(when),
@@ -225,6 +234,7 @@ impl YamlFlowRule {
             encrypt: encrypt.into(),
             sign,
             copy_to: copy_to.collect::<Result<_, _>>()?,
+            redirect_to: redirect_to.collect::<Result<_, _>>()?,
             hold: text("hold", self.hold)?,
             reject: text("reject", self.reject)?,
             route: self.route.map(YamlRoute::into_wire).transpose()?,
@@ -268,6 +278,7 @@ impl YamlFlowRule {
                 .map(|(name, _)| Word((*name).to_owned())),
             sign: rule.sign.then(|| Word("required".to_owned())),
             copy_to: words(&rule.copy_to),
+            redirect_to: words(&rule.redirect_to),
             hold: word(&rule.hold),
             reject: word(&rule.reject),
             route: rule.route.as_ref().map(YamlRoute::readable),

@@ -232,7 +232,7 @@ impl PolicySnapshot {
         }
     }
 
-    fn plan_added(&self, envelope: &mut v1::Envelope, recipient: &FinalRecipient) {
+    pub(super) fn plan_added(&self, envelope: &mut v1::Envelope, recipient: &FinalRecipient) {
         self.add_route(envelope, recipient);
         if self.domains().directory_of(&recipient.mailbox).is_some() && !mutant!(LeavesOwnMailUnplanned) {
             let plan = envelope.plan.get_or_insert_default();
@@ -240,11 +240,11 @@ impl PolicySnapshot {
         }
     }
 
-    /// Routes a recipient that the cluster has added. Unless it is a copy, the message is the cluster's own.
+    /// Routes a recipient that the cluster has added. Unless a Flow rule has named it, the message is the cluster's own.
     fn add_route(&self, envelope: &mut v1::Envelope, recipient: &FinalRecipient) {
         let number = recipient.number;
         let mailbox = &recipient.mailbox;
-        let is_own = !envelope.is_copy(number);
+        let is_own = !envelope.is_copy(number) && !envelope.is_redirected();
         let own_rules = || self.own_mail_rules_for(mailbox).filter(move |_| is_own);
         // The answer to an offer goes to its sender, and is verified against its author.
         if let Some(author) = own_rules().find_map(FlowRule::new_author)
@@ -258,11 +258,16 @@ impl PolicySnapshot {
         let Some(rule) = rule.filter(|_| !is_routed && !mutant!(LeavesOwnMailUnplanned)) else {
             return;
         };
-        let routes = &mut envelope.flow.get_or_insert_default().routes;
-        match routes.iter_mut().find(|route| route.rule == rule.key()) {
-            Some(route) => insert(&mut route.recipients, number),
-            None => routes.push(rule.queued_route(vec![number])),
-        }
+        route_by(rule, envelope, number);
+    }
+}
+
+/// Gives the recipient with this `number` the route of `rule`.
+pub(super) fn route_by(rule: &FlowRule, envelope: &mut v1::Envelope, number: u32) {
+    let routes = &mut envelope.flow.get_or_insert_default().routes;
+    match routes.iter_mut().find(|route| route.rule == rule.key()) {
+        Some(route) => insert(&mut route.recipients, number),
+        None => routes.push(rule.queued_route(vec![number])),
     }
 }
 

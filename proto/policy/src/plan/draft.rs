@@ -7,6 +7,7 @@
 mod automatic_reply;
 mod flow;
 mod protection;
+mod redirect;
 mod srs;
 
 pub use flow::{FlowRefusal, FlowRefusalCause, Rewrite};

@@ -90,6 +90,9 @@ impl AddressGraph {
         while let Some((node, address)) = builder.pending.pop() {
             builder.expand(node, &address);
         }
+        if mail.stored.is_some_and(|plan| plan.is_redirected) && !mail.submitter.is_empty() {
+            builder.graph.lead_all_to_recipients(policy);
+        }
         builder.graph
     }
 
@@ -159,6 +162,15 @@ impl AddressGraph {
             previous: Vec::new(),
         });
         self.nodes.len() - 1
+    }
+
+    /// Makes every other address lead to each recipient, as if the recipients were the members of all of them.
+    fn lead_all_to_recipients(&mut self, policy: &PolicySnapshot) {
+        let recipients: HashSet<usize> = self.recipients.iter().copied().collect();
+        let others = Vec::from_iter((0..self.nodes.len()).filter(|node| !recipients.contains(node)));
+        let hub = self.add(policy, None);
+        others.into_iter().for_each(|node| self.link(node, hub));
+        self.recipients.clone().into_iter().for_each(|recipient| self.link(hub, recipient));
     }
 
     fn link(&mut self, from: usize, to: usize) {

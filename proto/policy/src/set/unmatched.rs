@@ -49,6 +49,7 @@ pub(super) fn hints(document: &v1::Document, policy: &PolicySnapshot) -> Vec<Str
             rules().for_each(|(rule, when)| check_rule(when, flow::restricts(rule)));
             for (rule, when) in rules() {
                 check(&format!("rules: {}: copyTo", when.name), &rule.copy_to, Purpose::Names);
+                check(&format!("rules: {}: redirectTo", when.name), &rule.redirect_to, Purpose::Names);
                 if !rule.rewrite_from.starts_with('@') {
                     let field = format!("rules: {}: rewriteFrom", when.name);
                     check(&field, std::slice::from_ref(&rule.rewrite_from), Purpose::Names);

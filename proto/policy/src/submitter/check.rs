@@ -1,5 +1,7 @@
 //! Validation of a Submitter.
-use super::{api_keys, certificates, listeners, networks, quota, scram::ScramVerifier, service_accounts, tenant};
+use super::{
+    api_keys, brake, certificates, listeners, networks, quota, scram::ScramVerifier, service_accounts, tenant,
+};
 use crate::{
     directory,
     document::{FieldError, err, name_is_domain},
@@ -43,6 +45,7 @@ pub(crate) fn check(x: &v1::SubmitterDocument) -> Result<(), FieldError> {
     }
     listeners::check(x)?;
     quota::check(x)?;
+    brake::check(x)?;
     if x.skip_suppressed && !x.suppress {
         return err("skipSuppressed", "needs suppress: true");
     }

@@ -125,6 +125,11 @@ impl Submitters {
         self.credentials.has_certificates()
     }
 
+    /// Returns the limit of the brake that each login of this submitter has.
+    pub fn brake(&self, submitter: &str) -> Option<v1::BrakeLimit> {
+        self.documents.get(submitter)?.brake
+    }
+
     /// Whether any submitter can log in with a token.
     pub fn offers_tokens(&self) -> bool {
         self.credentials.has_tokens() || !self.service_accounts.is_empty()

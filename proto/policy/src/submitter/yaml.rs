@@ -1,6 +1,7 @@
 //! The YAML form of a Submitter.
 use super::{
     api_keys::{self, YamlApiKey},
+    brake::YamlBrake,
     certificates, listeners,
     networks::with_prefix,
     password, priority,
@@ -113,6 +114,9 @@ pub(crate) struct YamlSubmitter {
     /// deferred. See docs/statements.md#quotas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     quota: Option<Box<YamlQuota>>,
+    /// The number of recipients beyond which the mail of one of its logins is held. See docs/brake.md.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    brake: Option<Box<YamlBrake>>,
     /// With `any`, the header may name any author. With `strict`, it may name only addresses in
     /// `senders`. Default: `any`. See docs/policy.md#authors-in-the-header.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -148,6 +152,7 @@ impl YamlSubmitter {
             suppress,
             skip_suppressed,
             quota,
+            brake,
             from,
             egress,
         } = self;
@@ -193,6 +198,7 @@ impl YamlSubmitter {
             suppress,
             skip_suppressed,
             quota: quota.map(|q| q.into_wire()).transpose()?,
+            brake: brake.map(|b| b.into_wire()).transpose()?,
             author_check: senders::stored(from, &directory)?.into(),
             networks: networks.iter().map(|n| with_prefix(n)).collect(),
             certificates: shown.iter().map(|c| certificates::stored(c)).collect(),
@@ -229,6 +235,7 @@ impl YamlSubmitter {
             suppress: x.suppress,
             skip_suppressed: x.skip_suppressed,
             quota: x.quota.as_ref().map(|q| Box::new(YamlQuota::readable(q))),
+            brake: x.brake.as_ref().map(|b| Box::new(YamlBrake::readable(b))),
             from: senders::readable(x),
             egress: x.egress.as_ref().map(|e| Box::new(YamlEgress::readable(e))),
         }

@@ -29,8 +29,8 @@ pub(crate) struct YamlWebhook {
     /// the stored one.
     #[serde(default, skip_serializing)]
     secret: Option<String>,
-    /// Any of `accepted`, `delivered`, `delayed`, `bounced`, `complained`, `suppressed` and
-    /// `deleted`. Default: all.
+    /// Any of `accepted`, `delivered`, `delayed`, `bounced`, `complained`, `suppressed`,
+    /// `deleted` and `braked`. Default: all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     events: Option<Words>,
     /// The Submitters whose mail is reported. Without this field, incoming mail and the cluster's

@@ -220,6 +220,7 @@ impl Run {
         if edits.is_empty() {
             return Ok(None);
         }
+        edits.set_recipients(cx.envelope.draft.named());
         let signature = content::demanded_signature(cx, staged).await?;
         if let Some(target) = edits.author() {
             let old = blocking::if_large(staged.len(), || author::of(staged));
@@ -270,6 +271,7 @@ impl Run {
         message.entry.flow = Some(Box::new(v1::FlowRecord {
             rules: rules.map(|m| m.rule.key().to_owned()).collect(),
             original_sender: original_sender.unwrap_or_default(),
+            redirected_by: plan.redirected_by.map(|rule| rule.key().to_owned()).unwrap_or_default(),
             subject_prefix: std::mem::take(&mut self.subject_prefix),
             withheld: self.withheld.iter().map(|&name| name.to_owned()).collect(),
         }));

@@ -296,16 +296,18 @@ impl Case {
         self.documents.iter().enumerate().find(|(_, document)| document["kind"] == kind && document["name"] == name)
     }
 
-    /// Whether the manual promises that `mailbox` cannot read the text without a key. `named` are the accepted recipients.
-    fn has_to_be_encrypted(&self, named: &[&str], mailbox: &str) -> bool {
+    /// Whether the manual promises that `mailbox` cannot read the text without a key. `named` are the accepted recipients,
+    /// for all of whom the mailbox stands if the message `is_redirected`.
+    fn has_to_be_encrypted(&self, named: &[&str], mailbox: &str, is_redirected: bool) -> bool {
         let (index, protection) = self.document("Protection", "law.example").unwrap_or((usize::MAX, &Value::Null));
         let lists = |field: &str, address: &str| {
             protection["encrypt"][field].as_array().is_some_and(|all| all.contains(&address.into()))
         };
         let is_in_team = named.contains(&TEAM) && PARTNERS[..3].contains(&mailbox);
         let is_asked = self.letter.subject.contains("[secure]") || named.contains(&REPLY);
-        let is_listed =
-            (lists("require", mailbox) || (is_in_team && lists("require", TEAM))) && !lists("except", mailbox);
+        let is_inherited = is_redirected && named.iter().any(|to| lists("require", to));
+        let is_listed = (lists("require", mailbox) || (is_in_team && lists("require", TEAM)) || is_inherited)
+            && !lists("except", mailbox);
         let is_lifted = self.is_unprotected
             && self.removed.is_some_and(|removed| removed == index || self.documents[removed]["kind"] == "Domain");
         let is_sealed = mailbox == PARTNERS[0]
@@ -327,7 +329,8 @@ impl Case {
             let mailbox = &recipient.mailbox;
             match &fates[mailbox] {
                 Fate::Sent(sent) => {
-                    assert!(!sent.is_readable || !self.has_to_be_encrypted(&named, mailbox), "{mailbox} is in clear");
+                    let is_required = self.has_to_be_encrypted(&named, mailbox, envelope.is_redirected());
+                    assert!(!sent.is_readable || !is_required, "{mailbox} is in clear");
                     assert!(sent.is_signed || !needs_signature, "{mailbox} lacks its signature");
                 }
                 Fate::PickedUp => assert!(!needs_signature, "{mailbox} gets a page in place of a signature"),

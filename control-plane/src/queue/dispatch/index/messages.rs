@@ -10,7 +10,10 @@ use sealane_scheduler::{BloomFilter, Limits, Mail, NewItem, SenderKey, Trouble, 
 use sealane_state_machine::{Effect, queries::StoredMessage};
 use sealane_types::MessageId;
 use sealane_wire::v1::{self, recipient_record::State};
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    borrow::Cow,
+    collections::{BTreeMap, BTreeSet},
+};
 
 impl Index {
     /// Applies a batch of effects to the index, and returns the messages that must be reloaded from
@@ -45,6 +48,7 @@ impl Index {
                 Effect::Gone(_) => {
                     shard.reserved.remove(&id);
                     shard.leases.remove(&id);
+                    shard.braked.remove(id);
                     again.remove(&id);
                     self.scheduler.remove(id);
                 }
@@ -70,6 +74,7 @@ impl Index {
         let retried = shard.retried.remove(&id);
         let Some(m) = m else {
             shard.leases.remove(&id);
+            shard.braked.remove(id);
             return;
         };
         self.insert(m, at);
@@ -105,6 +110,12 @@ impl Index {
         let Some(shard) = self.shards.get_mut(&m.id.shard().group()) else {
             return;
         };
+        let mut m = Cow::Borrowed(m);
+        if let Some(login) = self.brakes.holding(m.record.entry.as_ref()) {
+            shard.braked.insert(m.id, login, m.record.entry.as_ref().map_or(0, |entry| entry.over_limit_since_ms));
+            self.brakes.apply(m.to_mut());
+        }
+        let m = &*m;
         let before = shard.leases.remove(&m.id).unwrap_or_default();
         let mut leases: Vec<TrackedLease> = Vec::new();
         let envelope = m.record.envelope.as_ref();

@@ -1,5 +1,5 @@
 //! The shards that this node leads: building their part of the index, and searching it.
-use super::{Index, Shard, TimeContext};
+use super::{BrakedMessages, Index, Shard, TimeContext};
 use sealane_scheduler::{BloomFilter, Candidates, WaitState};
 use sealane_state_machine::queries::StoredMessage;
 use sealane_types::{GroupId, MessageId, ShardId};
@@ -35,6 +35,11 @@ impl Index {
     pub(crate) fn built_shards(&self) -> Vec<GroupId> {
         let built = self.shards.iter().filter(|(_, s)| s.building.is_none());
         built.map(|(group, _)| *group).collect()
+    }
+
+    /// Returns what brakes hold in each of those.
+    pub(in super::super) fn braked(&self) -> impl Iterator<Item = (GroupId, &BrakedMessages)> {
+        self.shards.iter().filter(|(_, s)| s.building.is_none()).map(|(group, s)| (*group, &s.braked))
     }
 
     /// Returns the messages that may match a search; see [`Scheduler::search`]. Returns `None` if

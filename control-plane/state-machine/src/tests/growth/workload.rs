@@ -342,6 +342,7 @@ impl Workload {
         }
         let (policy, key) = crate::tests::refresh_tokens::policy_with("first");
         self.groups.commit(0, policy);
+        self.groups.commit(0, crate::tests::brakes::trip("ann", 1));
         let step = Some(v1::refresh_token_op::Step::Lease(1));
         self.groups.commit(0, Op::RefreshToken(v1::RefreshTokenOp { key, step }));
         let progress = v1::RecordWebhookProgressOp {

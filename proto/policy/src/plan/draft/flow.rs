@@ -1,4 +1,4 @@
-//! Writes the actions of Flow rules into an envelope: its sender, certified delivery, copies and routes.
+//! Writes the actions of Flow rules into an envelope: its sender, certified delivery, copies, redirection and routes.
 use super::Draft;
 use crate::{FlowPlan, FlowRule, Match, PolicySnapshot};
 use sealane_records::v1::{self, CertifiedMail};
@@ -88,6 +88,12 @@ impl Draft {
             // The operator chose the new sender, so it needs no SRS address.
             envelope.srs.clear();
         }
+        let is_redirected = !plan.targets.is_empty();
+        if is_redirected {
+            let author = rewrite.author.clone().filter(|author| !author.is_empty());
+            envelope.flow = author.map(|author| Box::new(v1::FlowDelivery { author, ..Default::default() }));
+            self.redirect(policy, matches, &plan, envelope);
+        }
         // Nobody could get the receipt for mail without a sender. Offers and their answers stay as they are.
         if let Some(rule) = plan.certified_by
             && !self.sender.is_null()
@@ -96,6 +102,10 @@ impl Draft {
             let cause = FlowRefusalCause::Certified;
             let requested = policy.request_certified(envelope, "request", size);
             requested.map_err(|reply| FlowRefusal { rule, cause, reply })?;
+        }
+        if is_redirected {
+            // The copies and routes were those of the replaced recipients.
+            return Ok(plan);
         }
         let delivery = v1::FlowDelivery {
             copies: add_copies(&plan, envelope)?,

@@ -1,6 +1,6 @@
 //! Takes from forwarded mail the senders that would pass SPF for its From field: our SRS addresses, that of a tenant,
 //! and an address of ours that a forwarder passes on.
-use super::Draft;
+use super::{Draft, redirect::outside};
 use crate::{PolicySnapshot, domain::srs::original_at_provider};
 use sealane_records::v1::{self, CertifiedMail};
 use sealane_types::Mailbox;
@@ -29,7 +29,9 @@ impl Draft {
         }
         if !self.sent_in_our_name.is_empty() {
             // A colleague's mail and a forgery of it look alike. The first passes DMARC by its DKIM signature.
-            envelope.srs.push(v1::SrsForward { domain: String::new(), recipients: self.sent_in_our_name.clone() });
+            let recipients =
+                if envelope.is_redirected() { outside(policy, envelope) } else { self.sent_in_our_name.clone() };
+            envelope.srs.push(v1::SrsForward { domain: String::new(), recipients });
         }
         let domain = self.tenants_srs_domain.as_ref()?;
         // A forger chooses the original sender too. Certified mail needs a sender of ours, who gets the answers.

@@ -71,7 +71,7 @@ impl FlowRules {
 fn hold(Match { rule, .. }: &Match) -> Option<String> {
     let reason = |action| match action {
         Action::Hold(why) | Action::Reject(why) => Some(why.to_owned()),
-        Action::CopyTo(_) | Action::Route(_) | Action::Certified | Action::RewriteFrom(_) => {
+        Action::CopyTo(_) | Action::RedirectTo(_) | Action::Route(_) | Action::Certified | Action::RewriteFrom(_) => {
             Some(format!("{} cannot be applied any more", action.name()))
         }
         // The plaintext stays within the served domains.

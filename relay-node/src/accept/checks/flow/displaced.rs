@@ -57,7 +57,15 @@ impl Run {
 
 /// Whether an action protects a message or stops it.
 fn guards(action: Action<'_>) -> bool {
-    matches!(action, Action::Encrypt(_) | Action::Sign | Action::Certified | Action::Hold(_) | Action::Reject(_))
+    matches!(
+        action,
+        Action::Encrypt(_)
+            | Action::Sign
+            | Action::Certified
+            | Action::Hold(_)
+            | Action::Reject(_)
+            | Action::RedirectTo(_)
+    )
 }
 
 /// Whether `other` adds nothing to an action that is `taken`.

@@ -7,6 +7,10 @@ use sealane_types::MAX_SUBJECT_BYTES;
 use sealane_wire::v1::HeaderField;
 use std::collections::BTreeSet;
 
+/// The field that names the recipients of a redirected message, and how many of them at most.
+const REDIRECTED_FIELD: &str = "X-Original-Recipients";
+const MAX_REDIRECTED: usize = 100;
+
 /// The net effect of a sequence of actions. All texts are from validated policy, and so have no line
 /// ends.
 #[derive(Debug, Default)]
@@ -17,6 +21,8 @@ pub(super) struct HeaderEdits<'a> {
     prefixes: Vec<&'a str>,
     author: Option<&'a str>,
     keeps_reply_to: bool,
+    /// The recipients that `redirectTo` replaces.
+    redirected: Option<&'a [String]>,
 }
 
 impl<'a> HeaderEdits<'a> {
@@ -29,6 +35,10 @@ impl<'a> HeaderEdits<'a> {
                 Action::SubjectPrefix(prefix) => edits.prefixes.push(prefix),
                 Action::RewriteFrom(address) => edits.author = Some(address),
                 Action::KeepReplyTo => edits.keeps_reply_to = true,
+                Action::RedirectTo(_) => {
+                    edits.remove(REDIRECTED_FIELD);
+                    edits.redirected = Some(&[]);
+                }
                 Action::HideClient
                 | Action::Certified
                 | Action::Encrypt(_)
@@ -72,6 +82,11 @@ impl<'a> HeaderEdits<'a> {
         self.author = address;
     }
 
+    /// Sets the recipients as the client has named them, which matter if the message is redirected.
+    pub(super) fn set_recipients(&mut self, named: &'a [String]) {
+        self.redirected = self.redirected.and(Some(named));
+    }
+
     /// Leaves alone the other fields that a signature over the header covers. Returns the names of
     /// the actions that this cancels, wholly or in part. No rule can add such a field.
     pub(super) fn spare_signed_fields(&mut self) -> impl Iterator<Item = &'static str> {
@@ -88,6 +103,7 @@ impl<'a> HeaderEdits<'a> {
         self.removed.retain(|name| name == "subject" || (name.starts_with("content-") && !is_added(name)));
         self.added.clear();
         self.author = None;
+        self.redirected = None;
     }
 
     /// Whether fields with this name, which must be in lower case, are removed.
@@ -133,6 +149,11 @@ impl<'a> HeaderEdits<'a> {
         for HeaderField { name, value } in &self.added {
             let value = text::encode(value.trim());
             edited.extend_from_slice(format!("{name}: {value}\r\n").as_bytes());
+        }
+        if let Some(all) = self.redirected {
+            let (named, others) = all.split_at(all.len().min(MAX_REDIRECTED));
+            let more = if others.is_empty() { String::new() } else { format!(" (and {} more)", others.len()) };
+            edited.extend_from_slice(format!("{REDIRECTED_FIELD}: {}{more}\r\n", named.join(",\r\n ")).as_bytes());
         }
         if let Some(address) = self.author.filter(|_| !has_author) {
             edited.extend(author::field(b"", address));

@@ -174,6 +174,7 @@ impl Generator<'_> {
             json!({ "rewriteFrom": ANN, "keepReplyTo": true }),
             json!({ "certified": true }),
             json!({ "copyTo": copy }),
+            json!({ "redirectTo": copy }),
             json!({ "hold": "look first" }),
             json!({ "reject": "not today", "if": "subject.contains('[try]')" }),
             json!({ "route": self.route() }),
