@@ -245,6 +245,14 @@ groups:
           summary: "much mail of {{ $labels.namespace }}/{{ $labels.sealane_io_cluster }} bounces: {{ $labels.submitter }}{{ $labels.provider }}"
           description: "More than a quarter of the recipients of this submitter or at this provider have bounced in the last hour."
           runbook_url: "RUNBOOK_URL#much-mail-bounces"
+      - alert: SealaneBrakeOn
+        expr: max by (namespace, sealane_io_cluster) (sealane_brakes_on) > 0 or sum by (namespace, sealane_io_cluster) (sealane_brake_held_messages) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.namespace }}/{{ $labels.sealane_io_cluster }} holds the mail of a login that has exceeded its limit"
+          description: "Its password may be stolen. `sealane queue brakes` names the login."
+          runbook_url: "RUNBOOK_URL#a-brake-has-tripped"
       - alert: SealaneBackupOverdue
         expr: min by (namespace, sealane_io_cluster) (sealane_backup_overdue) > 0
         for: 15m

@@ -8,6 +8,7 @@ mod backup_keys;
 mod bad_input;
 mod big_mail;
 mod bootstrap;
+mod brake;
 mod catch_up;
 mod certificates;
 mod chaos;

@@ -16,6 +16,7 @@
 
 pub mod acme;
 pub mod api_keys;
+pub mod brakes;
 mod count;
 pub mod dmarc;
 pub mod dns;

@@ -1,8 +1,8 @@
 //! Checks the health of the cluster, as its nodes report it.
 use super::{
-    Finding, advise, backups, bounce_surge, capacity, certified, clock_jumps, fail, held, identities, kept_volumes,
-    lapsed_keys, links, lost_bounces, moved, next_hops, ok, relay_health, renewals, replicas, revoked, routes, runbook,
-    stale_policy, suppression, timestamps, under, warn, webhooks, zones,
+    Finding, advise, backups, bounce_surge, brakes, capacity, certified, clock_jumps, fail, held, identities,
+    kept_volumes, lapsed_keys, links, lost_bounces, moved, next_hops, ok, relay_health, renewals, replicas, revoked,
+    routes, runbook, stale_policy, suppression, timestamps, under, warn, webhooks, zones,
 };
 use sealane_admin_client::{
     nodes::describe,
@@ -116,7 +116,8 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
     let snapshot = policy.as_ref().and_then(|set| blocking::in_place(|| PolicySnapshot::from_wire(set)).ok());
     let notices = snapshot.as_ref().map(PolicySnapshot::notice_settings);
     let snapshot = snapshot.unwrap_or_default();
-    let (lapses, bounces, surges) = tokio::join!(
+    let (brakes, lapses, bounces, surges) = tokio::join!(
+        Box::pin(brakes::check(cluster)),
         Box::pin(lapsed_keys::check(cluster, &snapshot, now_ms())),
         Box::pin(lost_bounces::check(cluster, &snapshot, now_ms())),
         Box::pin(bounce_surge::check(cluster, snapshot.notices().effective_grace_ms(), now_ms()))
@@ -144,6 +145,7 @@ pub async fn check(cluster: &Cluster) -> ClusterReport {
     let documents = policy.as_ref().map_or(&[][..], |policy| &policy.documents);
     appendix.extend(under(runbook::ADDRESS_TRUST, relay_health::address_trust(&relays, documents)));
     appendix.extend(under(runbook::SEARCH_DOMAIN, relay_health::completed_hosts(&relays)));
+    appendix.extend(under(runbook::BRAKE, brakes));
     let is_complete = policy.is_some() && view.groups.iter().all(|group| group.quorum);
     ClusterReport { findings: all, policy, notices, is_complete, held_mail_gaps, relays, appendix }
 }

@@ -16,6 +16,7 @@
 mod acme;
 mod backups;
 mod bounce_surge;
+mod brakes;
 mod capacity;
 mod certified;
 mod clock_jumps;

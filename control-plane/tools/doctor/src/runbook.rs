@@ -15,6 +15,7 @@ anchors! {
     ADDRESS_TRUST = "the-policy-trusts-addresses-that-are-lost",
     BACKUP = "there-is-no-recent-backup",
     BOUNCE_SURGE = "much-mail-bounces",
+    BRAKE = "a-brake-has-tripped",
     CERTIFICATE = "a-certificate-expires",
     CLIENT_IDENTITY = "the-identity-of-a-client-expires",
     CLOCK = "a-clock-is-wrong",

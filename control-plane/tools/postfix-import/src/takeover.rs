@@ -102,14 +102,15 @@ impl Takeover {
         }
     }
 
-    /// Lets users who log in send only in the names of `domains`, so that a stolen password cannot use any other. Returns
-    /// whether there are such users.
-    pub fn limit_users(&mut self, domains: &[String]) -> bool {
+    /// Lets users who log in send only in the names of `domains`, so that a stolen password cannot use any other, and
+    /// gives them a brake at this `rate`. Returns whether there are such users.
+    pub fn limit_users(&mut self, domains: &[String], rate: &str) -> bool {
         let users = self.policy.documents.iter_mut().find(|one| !one.text("directory").is_empty());
         users.is_some_and(|users| {
             users
                 .set("senders", Value::list(domains.iter().flat_map(|name| [format!("@{name}"), format!("@.{name}")])));
             users.set("from", "strict");
+            users.set("brake", Fields::default().with("recipients", rate));
             true
         })
     }

@@ -3,6 +3,7 @@
 mod copies;
 mod outcomes;
 mod own_mail;
+mod redirect;
 mod sealed;
 
 use super::{protected::openssl, *};

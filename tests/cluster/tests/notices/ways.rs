@@ -97,6 +97,7 @@ pub(super) const RAISED: &[(&str, &[&str], f64)] = &[
     ("SealaneUnknownOutcomes", &["sealane_relay_unknown_outcomes_total"], 1.0),
     ("SealaneSyncSlow", &["sealane_store_sync_seconds_bucket", "+Inf"], 1e6),
     ("SealaneWatchdogFound", &["sealane_watchdog_findings_total"], 1.0),
+    ("SealaneBrakeOn", &["sealane_brakes_on"], 1.0),
     ("SealaneProtectionBug", &["sealane_protection_bugs_total"], 1.0),
 ];
 

@@ -179,7 +179,9 @@ fn checks(m: &v1::MessageHistory, entry: &v1::EntryRecord) -> Vec<Check> {
     let mut all = vec![Check::Policy { rule: entry.rule.clone(), revision: entry.policy_revision }];
     all.extend(entry.access_rules.iter().cloned().map(Check::AccessRule));
     all.extend(entry.checks.iter().cloned().map(Check::Authentication));
-    all.extend(entry.flow_rules().iter().cloned().map(Check::FlowRule));
+    let redirecting =
+        |rule: &String| if entry.redirecting_rule() == Some(rule) { ", which has replaced the recipients" } else { "" };
+    all.extend(entry.flow_rules().iter().map(|rule| Check::FlowRule(format!("{rule}{}", redirecting(rule)))));
     let withheld = entry.withheld_actions().iter().cloned();
     all.extend(withheld.map(Check::WithheldAction));
     let original = entry.original_sender().map(str::to_owned);

@@ -3,6 +3,7 @@
 //!
 //! The two are compared with each other, and not with what happened to the mail. The sample comes from the search, as
 //! the caller, so it has only mail that they may see.
+mod brakes;
 mod comparison;
 mod mail;
 mod sample;
@@ -35,6 +36,8 @@ pub struct Replay {
     pub unknowns: Vec<Unknown>,
     /// The number of further groups and unknowns, which are left out.
     pub omitted: usize,
+    /// For each brake that the change sets or alters, a sentence that says whether it would have tripped.
+    pub brakes: Vec<String>,
     /// The shards whose mail is missing from the sample.
     pub missing_shards: Vec<u32>,
 }
@@ -93,8 +96,9 @@ pub async fn replay(
     if base.iter().chain(&after).any(learns) {
         learnt = cluster.learnt_certificates(&sample.submitted_to()).await;
     }
+    let brakes = Box::pin(brakes::replay(cluster, &base, &after, now_ms())).await;
     let replay = blocking::in_place(|| compare(base, after, &sample.messages, &learnt, now_ms() / 1000));
-    Ok(Replay { missing_shards: sample.missing_shards.into_iter().collect(), ..replay? })
+    Ok(Replay { brakes, missing_shards: sample.missing_shards.into_iter().collect(), ..replay? })
 }
 
 fn compare(

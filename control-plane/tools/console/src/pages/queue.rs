@@ -1,5 +1,6 @@
 //! The section Queue: waiting mail by destination and by message, and the actions on it.
 mod action;
+mod brakes;
 mod change;
 mod destinations;
 mod listing;
@@ -35,6 +36,9 @@ pub(super) fn routes() -> Router {
         .route("/queue/live", get(live_destinations))
         .route(LIST_PATH, get(listing_page))
         .route("/queue/messages/live", get(live_listing))
+        .route(brakes::PATH, get(brakes::page))
+        .route("/queue/brakes/confirm", post(brakes::confirm))
+        .route("/queue/brakes/change", post(brakes::apply))
         .route("/queue/confirm", post(change::confirm))
         .route("/queue/change", post(change::apply))
 }
@@ -49,11 +53,12 @@ fn update_interval(visit: &Visit) -> Duration {
 #[template(path = "queue/by_destination.html")]
 struct DestinationsPage {
     destinations: Destinations,
+    shows_brakes: bool,
 }
 
 async fn destinations_page(visit: Visit) -> Result<Response, StatusPage> {
     let destinations = fetch_destinations(visit.clone()).await?;
-    Ok(visit.page("Queue", &DestinationsPage { destinations }))
+    Ok(visit.page("Queue", &DestinationsPage { destinations, shows_brakes: visit.may(Ability::SeeBrakes) }))
 }
 
 async fn live_destinations(visit: Visit) -> Result<Response, StatusPage> {
@@ -75,6 +80,7 @@ struct ListingPage {
     reasons: Vec<Choice>,
     live_url: String,
     listing: Listing,
+    shows_brakes: bool,
 }
 
 async fn listing_page(visit: Visit, Query(filter): Query<Filter>) -> Result<Response, StatusPage> {
@@ -84,6 +90,7 @@ async fn listing_page(visit: Visit, Query(filter): Query<Filter>) -> Result<Resp
         live_url: filter.url("/queue/messages/live", &filter.page),
         conditions: filter,
         listing,
+        shows_brakes: visit.may(Ability::SeeBrakes),
     };
     Ok(visit.page("Queued messages", &page))
 }

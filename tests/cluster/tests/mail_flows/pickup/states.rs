@@ -257,3 +257,29 @@ async fn an_acceptance_does_not_keep_a_letter_open_for_its_other_recipients() ->
     .await?;
     cluster.pass()
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_brake_blocks_the_page_of_a_letter_that_was_offered_before() -> Result<()> {
+    let cluster = start().await?;
+    let submitter = format!(
+        "kind: Submitter\nname: {SUBMITTER}\npassword: {PASSWORD}\nsenders: '*'\nbrake: {{ recipients: 1/1d }}\n"
+    );
+    cluster.apply_policy_and_wait(&submitter).await?;
+    let letter = Letter::send(&cluster, "kim@keyless.example", "").await?;
+    let (visitor, code) = letter.visit().await?;
+    expect(&visitor.press(&cluster, "open", &code)?, TEXT)?;
+
+    Letter::send(&cluster, "lee@keyless.example", "").await?;
+    wait::until("the brake", TIMEOUT, || async {
+        let brakes = cluster.admin_json(&["queue", "brakes"]).await?;
+        ensure!(brakes["brakes"][0]["login"] == SUBMITTER, "{brakes}");
+        Ok(())
+    })
+    .await?;
+    ensure!(!visitor.press(&cluster, "open", &code)?.contains(TEXT));
+
+    cluster.admin_json(&["queue", "release", "--brake", SUBMITTER]).await?;
+    expect(&visitor.press(&cluster, "open", &code)?, TEXT)?;
+    Visitor::new(&cluster, "lee@keyless.example").await?;
+    cluster.pass()
+}

@@ -13,7 +13,7 @@ impl Site {
     }
 
     /// Returns the text of a proof page, followed by its statement.
-    fn proof(&self, name: &str, arguments: &str) -> Result<String> {
+    pub(super) fn proof(&self, name: &str, arguments: &str) -> Result<String> {
         let _ = fs::remove_file(self.folder.join("proof.html"));
         self.run_as(name, &format!("message proof {arguments} --out proof.html"))?;
         let page = fs::read_to_string(self.folder.join("proof.html"))?;

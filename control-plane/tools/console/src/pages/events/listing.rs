@@ -61,6 +61,7 @@ pub(super) fn badge(kind: Kind) -> Badge {
         Kind::Complained => (Tone::Bad, "Complained"),
         Kind::Suppressed => (Tone::Violet, "Suppressed"),
         Kind::Deleted => (Tone::Neutral, "Deleted"),
+        Kind::Braked => (Tone::Warning, "Braked"),
         Kind::Unspecified => (Tone::Neutral, "Forgotten"),
     };
     Badge { tone, label }

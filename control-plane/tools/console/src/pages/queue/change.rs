@@ -185,6 +185,8 @@ pub(super) struct Progress {
     pub(super) changed: BTreeSet<String>,
     /// Those of `changed` in which the change waits for an attempt to end.
     pub(super) after_attempt: BTreeSet<String>,
+    /// Those of `changed` that a brake still holds.
+    pub(super) braked: BTreeSet<String>,
     pub(super) delivering: BTreeSet<String>,
     /// The certified messages that cannot be withdrawn any more.
     pub(super) accepted: BTreeSet<String>,
@@ -255,6 +257,7 @@ impl Progress {
             let reply = Box::pin(visit.cluster.change(change, &batch)).await?;
             self.changed.extend(reply.changed);
             self.after_attempt.extend(reply.after_attempt);
+            self.braked.extend(reply.braked);
             self.delivering.extend(reply.delivering);
             self.accepted.extend(reply.accepted);
             self.opened.extend(reply.opened);
@@ -273,7 +276,10 @@ impl Progress {
         let delivering = self.delivering.difference(&self.changed).count();
         let rest = order.ids.len().saturating_sub(changed + delivering);
         let later = self.after_attempt.len();
-        let mut text = format!("{} {outcome}.", counted(changed.saturating_sub(later), "message"));
+        let mut text = format!("{} {outcome}.", counted(changed.saturating_sub(later + self.braked.len()), "message"));
+        if !self.braked.is_empty() {
+            text += &format!(" {} still held by a brake.", counted(self.braked.len(), "message"));
+        }
         if later > 0 {
             let count = counted(later, "message");
             text += &format!(" {count} in delivery will be {outcome} unless that attempt succeeds.");
@@ -295,7 +301,7 @@ impl Progress {
             let count = counted(rest, "message");
             text += &format!(" {count} not changed: gone, out of reach, or in another state.");
         }
-        match later + delivering + rest + self.opened.len() + self.accepted.len() {
+        match later + delivering + rest + self.braked.len() + self.opened.len() + self.accepted.len() {
             0 => (Tone::Good, text),
             _ => (Tone::Warning, text),
         }

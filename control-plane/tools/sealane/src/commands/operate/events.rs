@@ -41,7 +41,7 @@ pub(crate) struct EventsArgs {
     #[arg(long, value_name = "TIME", value_parser = period::since, conflicts_with = "after")]
     since: Option<u64>,
     /// Only these types, comma-separated: accepted, delivered, delayed, bounced, complained,
-    /// suppressed, deleted, forgotten.
+    /// suppressed, deleted, braked, forgotten.
     #[arg(long = "type", value_name = "TYPE", value_delimiter = ',', value_parser = parse_kind)]
     kinds: Vec<Kind>,
     /// Only mail from this submitter.
@@ -211,8 +211,8 @@ fn to_line(listed: &v1::ListedEvent) -> String {
     };
     let id = &listed.id;
     let sender = &mail.sender;
-    let to = event.recipients.join(", ");
-    let line = format!("{time}  {kind:10}  {id}  <{sender}> to {to}  {}", detail(&event));
+    let to = if event.kind() == Kind::Braked { String::new() } else { format!(" to {}", event.recipients.join(", ")) };
+    let line = format!("{time}  {kind:10}  {id}  <{sender}>{to}  {}", detail(&event));
     // Some of the text comes from other people's mail.
     line.trim_end().replace(char::is_control, " ")
 }

@@ -1,4 +1,5 @@
 //! `sealane queue`: inspects and manages queued mail.
+mod brakes;
 mod change;
 mod content;
 mod list;
@@ -7,7 +8,7 @@ mod summary;
 
 use crate::{Connection, Output};
 use clap::{Args, Subcommand};
-use sealane_admin_client::queue::reason_name;
+use sealane_admin_client::{message::period, queue::reason_name};
 use sealane_runtime::config::ConfigSpan;
 use sealane_wire::v1::{change_messages_request::Action, read_message_request::Part};
 use std::time::Duration;
@@ -18,6 +19,8 @@ pub(crate) enum QueueCommand {
     Summary(summary::SummaryArgs),
     /// List queued messages, oldest first, with the reason why each is waiting.
     List(list::ListArgs),
+    /// List the logins whose mail is held because they have exceeded the limit of their brake.
+    Brakes,
     /// Show one message: its envelope, each recipient's state and last reply, and its entry record.
     Show {
         /// The 26-character queue id from the Received field or `queue list`.
@@ -41,24 +44,24 @@ pub(crate) enum QueueCommand {
         #[arg(long)]
         reason: String,
         /// Also hold mail that arrives later, until `queue release --new`.
-        #[arg(long, requires = "destination", conflicts_with = "submitter")]
+        #[arg(long, requires = "destination", conflicts_with_all = ["submitter", "brake"])]
         new: bool,
     },
-    /// Release held messages. They become due at once.
+    /// Release held messages. They become due at once. Only --brake ends a brake, and it lifts no other hold.
     #[command(mut_arg("ids", |ids| ids.required_unless_present("recovered")))]
     Release {
         #[command(flatten)]
         which: Selection,
         /// Release only what `restore --hold` or `force-new-cluster --hold` has held. Mail and
         /// destinations that were held before or since then stay held.
-        #[arg(long, conflicts_with_all = ["ids", "all"])]
+        #[arg(long, conflicts_with_all = ["ids", "all", "brake"])]
         recovered: bool,
         /// End only the hold that `hold --new` has put on the destination. Messages that are held
         /// individually, as by a rule or a filter, stay held.
         #[arg(long, requires = "destination", conflicts_with_all = ["ids", "all", "submitter", "recovered"])]
         new: bool,
         /// Release only what a person has held. What a rule, a hook or the cluster itself has held stays held.
-        #[arg(long, conflicts_with_all = ["ids", "recovered", "new"])]
+        #[arg(long, conflicts_with_all = ["ids", "recovered", "new", "brake"])]
         manual: bool,
         /// Do not ask before releasing mail that rules have held.
         #[arg(long)]
@@ -84,6 +87,12 @@ pub(crate) enum QueueCommand {
         /// Of the selected messages, delete only those that are held.
         #[arg(long, conflicts_with = "ids")]
         held: bool,
+        /// Only those that arrived since then: 2h, yesterday, or "2026-03-01 14:30" in UTC.
+        #[arg(long, value_name = "TIME", value_parser = period::since, conflicts_with = "ids")]
+        since: Option<u64>,
+        /// Only those that arrived before this time, or up to the end of this day.
+        #[arg(long, value_name = "TIME", value_parser = period::until, conflicts_with = "ids")]
+        until: Option<u64>,
         /// Do not ask for confirmation.
         #[arg(long)]
         yes: bool,
@@ -120,7 +129,7 @@ pub(crate) enum QueueCommand {
 #[derive(Args, Debug)]
 pub(crate) struct Selection {
     /// Queue ids from `queue list`.
-    #[arg(required_unless_present_any = ["destination", "submitter", "all"])]
+    #[arg(required_unless_present_any = ["destination", "submitter", "brake", "all"])]
     ids: Vec<String>,
     /// Select all mail for this domain instead of giving ids. Recipients of the same messages in
     /// other domains are not affected. `hold --new` and `release` also take the name of a provider.
@@ -129,6 +138,9 @@ pub(crate) struct Selection {
     /// Select all mail of the Submitter with this name. With --destination, only that for the domain.
     #[arg(long, value_name = "NAME", conflicts_with = "ids", value_parser = submitter_name)]
     submitter: Option<String>,
+    /// Select the mail that the brake of this login holds, as `queue brakes` names it.
+    #[arg(long, value_name = "LOGIN", conflicts_with_all = ["ids", "destination", "submitter", "all"])]
+    brake: Option<String>,
     /// Select all messages that the command applies to, instead of giving ids.
     #[arg(long, conflicts_with_all = ["ids", "destination", "submitter"])]
     all: bool,
@@ -158,10 +170,15 @@ pub(crate) async fn run(command: QueueCommand, connection: &Connection, output: 
         manual: false,
         only_held: false,
         extend_for: Duration::ZERO,
+        period: (None, None),
     };
     let change = match command {
         QueueCommand::Summary(args) => return summary::run(&args, connection, output).await,
         QueueCommand::List(args) => return list::run(args, connection, output).await,
+        QueueCommand::Brakes => return brakes::list(connection, output).await,
+        QueueCommand::Release { which: Selection { brake: Some(login), .. }, .. } => {
+            return brakes::release(&login, connection, output).await;
+        }
         QueueCommand::Show { id } => return show::run(connection, output, id).await,
         QueueCommand::Headers(args) => return content::run(args, Part::Header, connection).await,
         QueueCommand::Body { content, whole } => {
@@ -175,9 +192,12 @@ pub(crate) async fn run(command: QueueCommand, connection: &Connection, output: 
         QueueCommand::Extend { which, time } => change::Change { extend_for: time.0, ..change(Action::Extend, which) },
         QueueCommand::Retry { which } => change(Action::Retry, which),
         QueueCommand::Return { which } => change(Action::Return, which),
-        QueueCommand::Delete { which, held, yes } => {
-            change::Change { only_held: held, confirm_first: !yes, ..change(Action::Delete, which) }
-        }
+        QueueCommand::Delete { which, held, since, until, yes } => change::Change {
+            only_held: held,
+            period: (since, until),
+            confirm_first: !yes,
+            ..change(Action::Delete, which)
+        },
         QueueCommand::Unprotect { which, yes } => {
             change::Change { confirm_first: !yes, ..change(Action::Unprotect, which) }
         }

@@ -136,8 +136,8 @@ pub(crate) async fn export(args: &ListArgs, connection: &Connection) -> anyhow::
 
 pub(super) async fn run(args: &ListArgs, connection: &Connection, output: Output) -> anyhow::Result<()> {
     let found = search(args, connection).await?;
-    // A name with an at sign is rather that of a directory's user.
-    if found.messages.is_empty() && !args.submitter.contains('@') {
+    // A name with an at sign or a slash is rather that of a directory's user.
+    if found.messages.is_empty() && !args.submitter.contains(['@', '/']) {
         connection.warn_of_unknown_submitter(&args.submitter).await;
     }
     let value = json!({

@@ -1,7 +1,7 @@
 //! The queue commands that change messages: hold, release, retry, return, delete, extend and unprotect.
-use super::Selection;
+use super::{Selection, brakes};
 use crate::{
-    Connection, Output,
+    Connection, Output, UsageError,
     commands::receive_and_send::policy::apply::warn,
     connect::{call_error, report_gaps, with_missing_shards},
     output::print,
@@ -34,6 +34,8 @@ pub(super) struct Change {
     /// Whether only held messages are selected.
     pub(super) only_held: bool,
     pub(super) extend_for: Duration,
+    /// The earliest time of acceptance and the end of that period, in Unix milliseconds.
+    pub(super) period: (Option<u64>, Option<u64>),
 }
 
 impl Change {
@@ -41,8 +43,18 @@ impl Change {
         let destination = self.which.destination.clone().unwrap_or_default();
         let destination = queue::destination(&destination);
         let all = self.which.ids.is_empty();
+        if let (Some(since_ms), Some(until_ms)) = self.period {
+            ensure!(since_ms < until_ms, UsageError("--until must be later than --since".to_owned()));
+        }
         let cluster = connection.cluster().await?;
+        let braked_login = match &self.which.brake {
+            Some(name) => Some(brakes::login(&cluster, name).await?),
+            None => None,
+        };
         let change = admin::Change {
+            braked_login,
+            since_ms: self.period.0.unwrap_or(0),
+            until_ms: self.period.1,
             action: self.action,
             reason: self.reason.clone(),
             destination: destination.clone(),
@@ -77,10 +89,19 @@ impl Change {
         let value = json!({
             "changed": done.changed, "missing": done.missing, "delivering": done.delivering, "destinations": held,
             "notWithdrawn": done.not_withdrawn, "accepted": done.accepted, "opened": done.opened,
-            "afterAttempt": done.after_attempt,
+            "afterAttempt": done.after_attempt, "braked": done.braked,
         });
         let value = with_missing_shards(value, Some(&selection.gaps));
-        print(output, &value, || self.format_result(&done, &held, &destination));
+        let leaves_brakes = all && self.action == Action::Release && brakes::is_any_on(&cluster).await;
+        print(output, &value, || {
+            let is_empty = done.changed.is_empty() && done.missing.is_empty() && held.is_empty();
+            if leaves_brakes && is_empty {
+                "Nothing was released.".to_owned()
+            } else {
+                self.format_result(&done, &held, &destination)
+            }
+        });
+        warn(leaves_brakes.then_some("mail that a brake holds stays held: see sealane queue brakes"));
         if !all && self.action != Action::Extend {
             warn(done.missing.iter().map(|id| format!("{id} is not in the queue: see sealane message show {id}")));
         }
@@ -91,6 +112,7 @@ impl Change {
                  Only an admin without limits can hold it, with --new."
             );
         }
+        ensure!(all || done.braked.is_empty(), "a brake is ended only for its whole login, by queue release --brake");
         check_withdrawn(&done)
     }
 
@@ -139,11 +161,13 @@ impl Change {
             )],
             _ => Vec::new(),
         };
-        let later = BTreeSet::from_iter(&done.after_attempt);
+        let later = BTreeSet::from_iter(done.after_attempt.iter().chain(&done.braked));
         let now = done.changed.iter().filter(|id| !later.contains(id));
         lines.extend(now.map(|id| format!("{id}  {verb}")));
         let pending = format!("is being delivered, and will be {verb} unless that attempt succeeds");
         lines.extend(each(&done.after_attempt, &pending));
+        let others = if self.action == Action::Release { ", and now by nothing else" } else { "" };
+        lines.extend(each(&done.braked, &format!("stays held by the brake of its login{others}")));
         let missing = if self.action == Action::Extend {
             "not extended: it is a letter with a deadline of its own, or no longer waits"
         } else if destination.is_empty() {
@@ -165,7 +189,7 @@ impl Change {
         }
         let kind = match self.action {
             Action::Release if self.recovered => "recovered and held",
-            Action::Release if self.manual => "only manually held",
+            Action::Release if self.manual => "manually held",
             Action::Release => "held",
             _ if self.only_held => "held",
             Action::Retry => "deferred",
@@ -174,7 +198,8 @@ impl Change {
         };
         let from = self.which.submitter.iter().map(|name| format!(" of Submitter/{name}"));
         let to = Some(destination).filter(|name| !name.is_empty());
-        let scope: String = from.chain(to.map(|name| format!(" for {name}"))).collect();
+        let period = (self.period != (None, None)).then(|| " in that period".to_owned());
+        let scope: String = from.chain(to.map(|name| format!(" for {name}"))).chain(period).collect();
         format!("Nothing to do: there is no {kind} mail{scope}. `sealane queue summary` shows what waits where.")
     }
 }
@@ -231,7 +256,7 @@ mod tests {
     fn change(action: Action) -> Change {
         Change {
             action,
-            which: Selection { ids: Vec::new(), destination: None, submitter: None, all: true },
+            which: Selection { ids: Vec::new(), destination: None, submitter: None, brake: None, all: true },
             reason: String::new(),
             new: false,
             confirm_first: false,
@@ -239,6 +264,7 @@ mod tests {
             manual: false,
             only_held: false,
             extend_for: Duration::ZERO,
+            period: (None, None),
         }
     }
 

@@ -85,7 +85,7 @@ impl From<WaitReason> for Reason {
 pub(super) fn message_json(m: &v1::QueuedMessage) -> Value {
     json!({
         "id": m.id, "reversePath": m.reverse_path, "size": m.size, "acceptedAt": date(m.accepted_at_ms),
-        "submitter": m.submitter, "messageId": m.message_id,
+        "submitter": m.submitter, "messageId": m.message_id, "brake": m.braked_login.as_ref().map(ToString::to_string),
         "recipients": m.recipients.iter().map(|r| json!({
             "mailbox": r.mailbox, "state": r.state, "attempts": r.attempts, "dueAt": date(r.due_at_ms),
             "leaseHolder": r.lease_holder, "epoch": r.epoch, "silentRelays": r.silent_relays,

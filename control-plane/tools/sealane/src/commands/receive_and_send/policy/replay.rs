@@ -39,7 +39,7 @@ pub(super) fn as_json(replay: &Replay) -> Value {
     json!({
         "days": DAYS, "recipients": replay.recipients, "changed": replay.changed, "undetermined": replay.undetermined,
         "groups": Vec::from_iter(groups), "unknowns": Vec::from_iter(unknowns), "omitted": replay.omitted,
-        "missingShards": replay.missing_shards,
+        "missingShards": replay.missing_shards, "brakes": replay.brakes,
     })
 }
 
@@ -56,5 +56,6 @@ pub(super) fn text(replay: &Replay) -> String {
     lines.extend(replay.undetermined_line());
     lines.extend(replay.unknowns.iter().map(|u| format!("{}  {}   for example {}", count(u.count), u.fact, u.example)));
     lines.extend((replay.omitted > 0).then(|| format!("and {} smaller groups", replay.omitted)));
+    lines.extend(replay.brakes.iter().cloned());
     lines.join("\n")
 }

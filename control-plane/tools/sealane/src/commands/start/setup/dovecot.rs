@@ -1,4 +1,5 @@
 //! Connects the relay to the Dovecot of its machine, through sockets of its own.
+use super::first_policy::{BRAKE_COMMENT, USER_BRAKE};
 use super::{
     files::{FileOutcome, FileSet, Files, Target},
     services,
@@ -24,7 +25,8 @@ pub(super) fn drop_in() -> FileSet {
 pub(super) fn documents() -> String {
     format!(
         "---\nkind: Directory\nname: dovecot\nprotocol: dovecot\nurl: \"unix:{AUTH}\"\n---\n\
-         # Each of Dovecot's users may send as their login name.\nkind: Submitter\nname: users\ndirectory: dovecot\n"
+         # Each of Dovecot's users may send as their login name.\nkind: Submitter\nname: users\ndirectory: dovecot\n\
+         {BRAKE_COMMENT}brake: {{ recipients: {USER_BRAKE} }}\n"
     )
 }
 

@@ -11,6 +11,12 @@ use sealane_wire::v1;
 /// A client from the Internet, in the case of an Expectation.
 const STRANGER: &str = "client: 198.51.100.7, from: someone@elsewhere.example";
 
+/// The limits of a program's login and of a person's. They are far above ordinary use, and end a flood within minutes.
+const PROGRAM_BRAKE: &str = "5000/1h";
+pub(super) const USER_BRAKE: &str = "1000/1h";
+pub(super) const BRAKE_COMMENT: &str =
+    "# Beyond this limit, the mail of a login is held until you decide: see docs/brake.md.\n";
+
 /// The settings from which setup generates the initial policy.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct FirstPolicy {
@@ -92,7 +98,7 @@ impl FirstPolicy {
         let senders: Vec<String> = self.domains.iter().map(|d| format!("@{d}")).collect();
         if !self.submitter.is_empty() {
             text += &format!(
-                "kind: Submitter\nname: {}\n{PASSWORD_PREFIX}{}\nsenders: {}\nfrom: strict\n",
+                "kind: Submitter\nname: {}\n{PASSWORD_PREFIX}{}\nsenders: {}\nfrom: strict\n{BRAKE_COMMENT}brake: {{ recipients: {PROGRAM_BRAKE} }}\n",
                 quoted(&self.submitter),
                 quoted(password),
                 list(&senders)

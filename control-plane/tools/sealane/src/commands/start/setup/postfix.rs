@@ -8,6 +8,7 @@ pub(super) use service::StoppedPostfix;
 
 use super::{
     InstallTarget, SetupArgs, dovecot,
+    first_policy::USER_BRAKE,
     first_policy::{dkim_document, documents, file_text, no_open_relay},
     options::RSPAMD_URL,
     plan::{Listeners, quoted},
@@ -115,8 +116,9 @@ impl Postfix {
             "Handle the mail of {} as {hostname}, with Postfix's aliases and rules.",
             self.domains.join(", ")
         ));
-        if self.takeover.limit_users(&self.domains) {
+        if self.takeover.limit_users(&self.domains, USER_BRAKE) {
             self.actions.push("Let users send only from addresses in these domains.".to_owned());
+            self.actions.push(format!("Hold the mail of a user who exceeds {USER_BRAKE} recipients."));
         }
         Ok(())
     }
