@@ -67,6 +67,8 @@ pub(crate) struct Case {
     pub(crate) submitted: bool,
     /// Whether that user calls the HTTP API instead.
     pub(crate) api: bool,
+    /// Whether that user has a brake, which does not trip.
+    pub(crate) brake: bool,
     /// Whether mail arrives with a DKIM signature, made with a 2048-bit RSA key.
     pub(crate) arrives_signed: bool,
     /// Whether relays check the sender's domain, SPF and DMARC in DNS, as they do by default.
@@ -95,6 +97,7 @@ const BASE: Case = Case {
     rules: Rules::Demo,
     submitted: false,
     api: false,
+    brake: false,
     arrives_signed: false,
     checked: false,
     hold: false,
@@ -176,6 +179,7 @@ pub(crate) fn all() -> Vec<Case> {
         Case { name: "flow-edits", rules: Rules::FlowEdits, peer: false, ..BASE },
         SUBMITTED,
         Case { name: "api", api: true, ..SUBMITTED },
+        Case { name: "16k-brake", brake: true, ..SUBMITTED },
         Case { name: "16k-scattered", scattered: true, ..SUBMITTED },
         Case { name: "16k-scattered-slow", messages: 20_000, scattered: true, slow_host: true, ..SUBMITTED },
         SIGNED,
@@ -272,7 +276,7 @@ impl Case {
 
     /// Returns whether `next` can run after this case on the same cluster.
     pub(crate) fn leaves_cluster_for(&self, next: &Self) -> bool {
-        let is_plain = |case: &Self| !(case.checked || case.api || case.hold);
+        let is_plain = |case: &Self| !(case.checked || case.api || case.brake || case.hold);
         let changes_nothing = self.rules == Rules::Demo && self.documents == 0 && !self.submitted && !self.slow_host;
         let size = |case: &Self| (case.nodes, case.relays, case.shards);
         changes_nothing && is_plain(self) && is_plain(next) && size(self) == size(next)
@@ -335,6 +339,7 @@ impl Case {
             }),
             self.submitted.then_some("submitted"),
             self.api.then_some("through the HTTP API"),
+            self.brake.then_some("with a brake"),
             self.checked.then_some("SPF and DMARC checked"),
             self.arrives_signed.then_some("DKIM verified"),
             rules,

@@ -322,9 +322,10 @@ fn strict_submitter(case: &Case) -> String {
     let name = policy::SUBMITTER;
     let password = policy::PASSWORD;
     let key = if case.api { policy::api_key_line() } else { String::new() };
+    let brake = if case.brake { "brake: { recipients: 1000000/1h }\n" } else { "" };
     format!(
         "kind: Submitter\nname: {name}\npassword: {password}\n{key}\
-         senders: [\"@client.example\"]\nfrom: strict\n"
+         senders: [\"@client.example\"]\nfrom: strict\n{brake}"
     )
 }
 
