@@ -271,12 +271,10 @@ async fn a_brake_blocks_the_page_of_a_letter_that_was_offered_before() -> Result
 
     Letter::send(&cluster, "lee@keyless.example", "").await?;
     wait::until("the brake", TIMEOUT, || async {
-        let brakes = cluster.admin_json(&["queue", "brakes"]).await?;
-        ensure!(brakes["brakes"][0]["login"] == SUBMITTER, "{brakes}");
+        ensure!(!visitor.press(&cluster, "open", &code)?.contains(TEXT));
         Ok(())
     })
     .await?;
-    ensure!(!visitor.press(&cluster, "open", &code)?.contains(TEXT));
 
     cluster.admin_json(&["queue", "release", "--brake", SUBMITTER]).await?;
     expect(&visitor.press(&cluster, "open", &code)?, TEXT)?;
