@@ -34,6 +34,8 @@
 #   make cost                     count the work for one message, in five minutes and without a release build: bytes hashed,
 #                                 encrypted and copied, allocations, calls and instructions; CASES="1m mx" counts some,
 #                                 ARGS="--against FOLDER" another build
+#   make soak                     ten million messages through release builds, with a fault every minute, as root;
+#                                 MESSAGES=1000000 is shorter
 #   make sim SEEDS=200            simulate clusters under faults, then kill each node in turn; every seed runs twice;
 #                                 SEED=7 replays one with its events
 #   make chaos                    faults on real processes under load, as root; MINUTES=10, SEED=n, BACKLOG=20000
@@ -124,7 +126,7 @@ NODE_PACKAGES := runc containernetworking-plugins conntrack iptables iproute2 op
 BENCH := $(TARGET)/release/sealane-bench
 
 CHAOS := $(TARGET)/debug/sealane-chaos
-bench chaos: export SEALANE_TEST_ENCRYPTION := $(ENCRYPTION)
+bench chaos soak: export SEALANE_TEST_ENCRYPTION := $(ENCRYPTION)
 
 .PHONY: help run kill start stop status built test test-upgrade test-k8s e2e-k8s bench sim chaos fuzz promises mutants deb fmt lint release product packages-run packages-test \
   packages-bench test-deb
@@ -237,6 +239,12 @@ e2e-k8s:
 bench: packages-bench
 	$(RELEASE) $(LOCAL) --bin sealane-bench
 	@$(BENCH) $(CASES) $(if $(PEER),--peer $(PEER)) --report $(TARGET)/bench/report.json $(strip $(ARGS))
+
+.PHONY: soak
+soak: packages-bench
+	@tests/scripts/install-packages iproute2 iptables
+	$(RELEASE) $(LOCAL) --bin sealane-bench
+	@$(BENCH) --soak $(or $(MESSAGES),10000000) --report $(TARGET)/soak/report.json $(strip $(ARGS))
 
 .PHONY: cost
 cost: packages-dev

@@ -69,6 +69,8 @@ pub(crate) struct Case {
     pub(crate) api: bool,
     /// Whether that user has a brake, which does not trip.
     pub(crate) brake: bool,
+    /// Whether the clients slow down while delivery is behind, so that the queue does not grow.
+    pub(crate) paced: bool,
     /// Whether mail arrives with a DKIM signature, made with a 2048-bit RSA key.
     pub(crate) arrives_signed: bool,
     /// Whether relays check the sender's domain, SPF and DMARC in DNS, as they do by default.
@@ -98,6 +100,7 @@ const BASE: Case = Case {
     submitted: false,
     api: false,
     brake: false,
+    paced: false,
     arrives_signed: false,
     checked: false,
     hold: false,

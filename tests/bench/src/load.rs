@@ -32,8 +32,11 @@ pub(crate) const FINAL_DOT: &[u8] = b".\r\n";
 const VARIANTS: usize = 32;
 /// Longest wait for a reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(120);
-/// Attempts at one message before the run fails.
-const MAX_ATTEMPTS: usize = 50;
+/// Attempts at one message before the run fails. They outlast a restart of all nodes.
+const MAX_ATTEMPTS: usize = 600;
+/// A paced client waits a millisecond for each ten messages beyond this backlog, but no more than [`MAX_PACE`].
+const PACED_BACKLOG: usize = 2000;
+const MAX_PACE: Duration = Duration::from_secs(1);
 
 /// What the connections share.
 struct Shared {
@@ -47,6 +50,14 @@ struct Shared {
 }
 
 impl Shared {
+    /// Waits before message `n` if too many earlier ones have not arrived.
+    async fn pace(&self, n: usize) {
+        let excess = n.saturating_sub(self.times.delivered_count() + PACED_BACKLOG);
+        if self.case.paced && excess > 0 {
+            sleep(Duration::from_millis(excess as u64 / 10).min(MAX_PACE)).await;
+        }
+    }
+
     /// Returns the domain of the recipient of message `n`.
     fn domain(&self, n: usize) -> Cow<'static, str> {
         if self.case.scattered { format!("d{n}.example").into() } else { policy::SERVED.into() }
@@ -180,7 +191,8 @@ pub(crate) fn body(size: usize) -> Vec<u8> {
     Connection::encode(&message(size))
 }
 
-fn message(size: usize) -> Vec<u8> {
+/// Generates a message of `size` bytes.
+pub(crate) fn message(size: usize) -> Vec<u8> {
     let mut out = b"From: <bench@client.example>\r\nTo: <bench@served.example>\r\nSubject: bench\r\n\r\n".to_vec();
     let mut random = [0; 54];
     while out.len() < size {
@@ -205,6 +217,7 @@ async fn worker<T: Transport>(shared: Arc<Shared>, contents: Arc<[T::Content]>, 
             }
             return Ok(());
         }
+        shared.pace(n).await;
         let content = &contents[n % contents.len()];
         let mut attempts = 0;
         let open = loop {

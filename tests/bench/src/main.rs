@@ -36,6 +36,7 @@ mod run;
 mod searches;
 mod sender;
 mod sink;
+mod soak;
 mod times;
 mod waiting;
 
@@ -69,6 +70,12 @@ struct Args {
     /// With --cost: count only bytes and Raft entries, which slows the nodes down far less.
     #[arg(long, requires = "cost")]
     bytes_only: bool,
+    /// Send this many messages under faults, instead of running cases. It needs root.
+    #[arg(long, value_name = "MESSAGES", conflicts_with_all = ["cases", "cost", "against", "peer", "smoke"])]
+    soak: Option<usize>,
+    /// With --soak: the seconds from one fault to the next.
+    #[arg(long, requires = "soak", default_value_t = 60, value_parser = clap::value_parser!(u64).range(6..))]
+    interval: u64,
     /// Send this percentage of the usual number of messages, in the cases of the main table.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u16).range(1..))]
     percent: u16,
@@ -147,6 +154,9 @@ fn main() -> Result<()> {
     }
     if args.cost {
         return count(&args);
+    }
+    if let Some(messages) = args.soak {
+        return soak::run(messages, Duration::from_secs(args.interval), &args.report);
     }
     let selected = cases::select(&args.cases)?;
     let mut report = Report::new(args.smoke);

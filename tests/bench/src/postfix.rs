@@ -1,6 +1,7 @@
 //! One run of a case on a fresh Postfix, with OpenDKIM if the case has signatures.
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
@@ -56,7 +57,7 @@ pub(crate) fn run(case: &Case) -> Result<Figures> {
     let case = &Case { submitted: false, ..case.clone() };
     let main = runtime("main", 1)?;
     let sinks = runtime("sink", 1)?;
-    let sink = sinks.block_on(Sink::start(Arc::new(Times::new(0)), case.hold))?;
+    let sink = sinks.block_on(Sink::start(Ipv4Addr::LOCALHOST.into(), Arc::new(Times::new(0)), case.hold))?;
     let sender = Sender::new(case)?;
     let milter = main.block_on(start_milter(case, &sender))?;
     let milter_setting = milter.as_ref().map(OpenDkim::postfix_setting);

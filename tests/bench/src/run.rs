@@ -1,7 +1,7 @@
 //! One run of a case on a fresh Sealane, and the measurement that runs on Postfix share with it.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -102,7 +102,7 @@ impl Testbed {
     ) -> Result<Self> {
         let main = runtime("main", 1)?;
         let sinks = runtime("sink", 1)?;
-        let sink = sinks.block_on(Sink::start(Arc::new(Times::new(0)), hold))?;
+        let sink = sinks.block_on(Sink::start(Ipv4Addr::LOCALHOST.into(), Arc::new(Times::new(0)), hold))?;
         let builder =
             Cluster::builder().control_planes(nodes).relays(2).delays(DELAYS).next_hop(sink.address).settings(|s| {
                 s.shards = shards;
@@ -412,6 +412,29 @@ pub(crate) fn profiled(case: &Case, build: &Path, folder: &Path, keep_samples: b
     Ok(graphs)
 }
 
+/// Waits until every message has arrived at the sink.
+///
+/// # Errors
+/// When none arrives for `stall_timeout`.
+pub(crate) async fn until_delivered(times: &Times, stall_timeout: Duration) -> Result<()> {
+    let mut last = 0;
+    let mut since = Instant::now();
+    loop {
+        let now = times.delivered_count();
+        if now >= times.messages() {
+            return Ok(());
+        }
+        if now > last {
+            last = now;
+            since = Instant::now();
+        }
+        if since.elapsed() > stall_timeout {
+            bail!("{now} of {} delivered, then nothing for {stall_timeout:?}", times.messages());
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
+
 /// The load of one run, and where it goes.
 pub(crate) struct Work<'a> {
     case: &'a Case,
@@ -446,26 +469,7 @@ impl<'a> Work<'a> {
         let table = Arc::clone(&self.times);
         loads.block_on(async move { load::run(&case, messages, targets, table).await })?;
         self.sink.open();
-        main.block_on(self.delivered())
-    }
-
-    async fn delivered(&self) -> Result<()> {
-        let mut last = 0;
-        let mut since = Instant::now();
-        loop {
-            let now = self.times.delivered_count();
-            if now >= self.case.messages {
-                return Ok(());
-            }
-            if now > last {
-                last = now;
-                since = Instant::now();
-            }
-            if since.elapsed() > STALL_TIMEOUT {
-                bail!("{} of {} delivered, then nothing for {STALL_TIMEOUT:?}", now, self.case.messages);
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        main.block_on(until_delivered(&self.times, STALL_TIMEOUT))
     }
 
     fn figures(

@@ -1,8 +1,8 @@
 //! The benchmark's sink, which accepts mail after STARTTLS, records the arrival time, and discards
 //! the content. In some cases it inspects the content first.
 
-use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::net::{IpAddr, SocketAddr};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, RwLock};
 use std::time::Duration;
 
@@ -39,17 +39,27 @@ struct Shared {
     /// While this is set, every recipient gets 451.
     closed: AtomicBool,
     slow: AtomicBool,
+    /// The first attempt at one in this many messages gets 451, or at none if it is 0.
+    defers_one_in: AtomicUsize,
     connections: AtomicU64,
     deferred: AtomicU64,
 }
 
+impl Shared {
+    /// Decides whether this attempt at message `n` gets 451.
+    fn defers(&self, n: usize) -> bool {
+        let is_chosen = n.checked_rem(self.defers_one_in.load(Relaxed)) == Some(0);
+        is_chosen && self.times.read().expect("no panic while held").defer_once(n)
+    }
+}
+
 impl Sink {
-    /// Listens on a free port of loopback, on the current runtime.
+    /// Listens on a free port of `host`, on the current runtime.
     ///
     /// # Errors
     /// When no port can be bound.
-    pub(crate) async fn start(times: Arc<Times>, closed: bool) -> Result<Self> {
-        let listener = TcpListener::bind(("127.0.0.1", 0)).await?;
+    pub(crate) async fn start(host: IpAddr, times: Arc<Times>, closed: bool) -> Result<Self> {
+        let listener = TcpListener::bind((host, 0)).await?;
         let address = listener.local_addr()?;
         let shared = Arc::new(Shared {
             times: RwLock::new(times),
@@ -57,6 +67,7 @@ impl Sink {
             tls: sealane_tests::tls::self_signed_server("sink.example")?,
             closed: AtomicBool::new(closed),
             slow: AtomicBool::new(false),
+            defers_one_in: AtomicUsize::new(0),
             connections: AtomicU64::new(0),
             deferred: AtomicU64::new(0),
         });
@@ -80,6 +91,11 @@ impl Sink {
     /// From now on each message takes [`SLOW`].
     pub(crate) fn slow_down(&self) {
         self.shared.slow.store(true, Relaxed);
+    }
+
+    /// From now on one in this many messages is deferred once.
+    pub(crate) fn defer_one_in(&self, messages: usize) {
+        self.shared.defers_one_in.store(messages, Relaxed);
     }
 
     /// Records further deliveries in `times`, for a new run.
@@ -149,7 +165,7 @@ async fn mail(mut stream: impl AsyncRead + AsyncWrite + Unpin, shared: &Shared) 
                 shared.deferred.fetch_add(1, Relaxed);
                 out.extend_from_slice(b"451 4.3.0 later\r\n");
             }
-            b"RCPT" if shared.closed.load(Relaxed) => {
+            b"RCPT" if shared.closed.load(Relaxed) || number(&line).is_some_and(|n| shared.defers(n)) => {
                 out.extend_from_slice(b"451 4.3.0 later\r\n");
             }
             b"RCPT" => {

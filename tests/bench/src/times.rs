@@ -2,7 +2,7 @@
 //! message.
 
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 /// The timestamp of an event that has not happened.
@@ -14,6 +14,7 @@ struct Row {
     accepted: AtomicU64,
     delivered: AtomicU64,
     deliveries: AtomicU32,
+    was_deferred: AtomicBool,
 }
 
 /// Times of all messages, microseconds since the start.
@@ -21,6 +22,8 @@ struct Row {
 pub(crate) struct Times {
     start: OnceLock<Instant>,
     rows: Vec<Row>,
+    /// The number of messages that have arrived at least once.
+    arrived: AtomicUsize,
 }
 
 impl Times {
@@ -30,8 +33,10 @@ impl Times {
             accepted: AtomicU64::new(NEVER),
             delivered: AtomicU64::new(NEVER),
             deliveries: AtomicU32::new(0),
+            was_deferred: AtomicBool::new(false),
         };
-        Self { start: OnceLock::new(), rows: std::iter::repeat_with(row).take(messages).collect() }
+        let rows = std::iter::repeat_with(row).take(messages).collect();
+        Self { start: OnceLock::new(), rows, arrived: AtomicUsize::new(0) }
     }
 
     /// Starts the clock, unless it is already running.
@@ -61,14 +66,23 @@ impl Times {
     /// Records that message `n` arrived at the sink.
     pub(crate) fn delivered(&self, n: usize) {
         if let Some(row) = self.rows.get(n) {
-            let _first = row.delivered.compare_exchange(NEVER, self.now(), Relaxed, Relaxed);
+            let is_first = row.delivered.compare_exchange(NEVER, self.now(), Relaxed, Relaxed).is_ok();
+            self.arrived.fetch_add(usize::from(is_first), Relaxed);
             row.deliveries.fetch_add(1, Relaxed);
         }
     }
 
+    /// Returns true the first time that it is called for message `n`.
+    pub(crate) fn defer_once(&self, n: usize) -> bool {
+        self.rows.get(n).is_some_and(|row| !row.was_deferred.swap(true, Relaxed))
+    }
+
+    pub(crate) fn messages(&self) -> usize {
+        self.rows.len()
+    }
+
     pub(crate) fn delivered_count(&self) -> usize {
-        let there = |row: &&Row| row.delivered.load(Relaxed) != NEVER;
-        self.rows.iter().filter(there).count()
+        self.arrived.load(Relaxed)
     }
 
     /// Returns the number of duplicate deliveries.

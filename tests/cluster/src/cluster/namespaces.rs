@@ -161,6 +161,16 @@ impl Namespaces {
         Ok(())
     }
 
+    /// Drops the packets between this process and `other`, until this one is healed.
+    ///
+    /// # Errors
+    /// When iptables refuses.
+    pub fn cut(&self, name: &str, other: &str) -> Result<()> {
+        let address = self.address(other)?;
+        self.iptables(name, &format!("-A INPUT -s {address} -j DROP"))?;
+        self.iptables(name, &format!("-A OUTPUT -d {address} -j DROP")).map(drop)
+    }
+
     /// Packets that were lost since the last [`Self::heal`].
     ///
     /// # Errors
