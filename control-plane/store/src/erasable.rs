@@ -16,6 +16,7 @@
 //! ```
 mod batch;
 pub(crate) mod body_key;
+mod buffers;
 mod concealer;
 mod ordered_scan;
 mod overwritten;
@@ -31,6 +32,7 @@ use crate::{
     layout::{META, MetaField, corrupt, frame, meta_key, unframe, verify},
 };
 use batch::ErasableBatch;
+use buffers::BufferPool;
 use concealer::Concealer;
 use ordered_scan::LastLargeBucket;
 use sealane_types::GroupId;
@@ -55,6 +57,7 @@ pub(crate) struct ErasableEngine {
     /// convert rows.
     writes: RwLock<()>,
     large_bucket: LastLargeBucket,
+    buffers: BufferPool,
     /// Why the record of the layout could not be read.
     damage: Option<StoreError>,
 }
@@ -95,6 +98,7 @@ impl ErasableEngine {
             has_used_old_layout: identity.unwrap_or(true).into(),
             writes: RwLock::default(),
             large_bucket: LastLargeBucket::default(),
+            buffers: BufferPool::default(),
             damage,
         }
     }

@@ -82,7 +82,8 @@ impl Batch for ErasableBatch<'_> {
         match family {
             SM => self.put_row(key, value, false),
             BODY if self.is_erasable() => {
-                let (sealed, body_key) = body_key::seal(key, unverified(value).unwrap_or_default());
+                let (sealed, body_key) =
+                    body_key::seal(key, unverified(value).unwrap_or_default(), &self.engine.buffers);
                 self.inner.put(BODY, key, &sealed.frame());
                 self.inner.put(SM, &body_key::row_key(key), &body_key);
             }
@@ -103,7 +104,7 @@ impl Batch for ErasableBatch<'_> {
         if !self.is_erasable() {
             return self.inner.put_body(key, payload);
         }
-        let (sealed, body_key) = body_key::seal(key, &payload.bytes);
+        let (sealed, body_key) = body_key::seal(key, &payload.bytes, &self.engine.buffers);
         self.inner.put_body(key, sealed);
         self.inner.put_transient(SM, &body_key::row_key(key), &body_key);
     }

@@ -3,6 +3,7 @@
 //! The payload of the body is its AES-256-GCM ciphertext and the authentication tag. A key seals one
 //! body only, so the nonce is zero. The associated data is the body's row key. The 32 bytes of the
 //! key are a row of the family `sm`, which an encrypted volume seals like any other.
+use super::buffers::BufferPool;
 use crate::{
     encryption::{Secret, random},
     engine::{Encoding, Payload},
@@ -30,15 +31,16 @@ fn nonce() -> Nonce {
 }
 
 /// Seals a body with a new key. Returns the payload, and the key as a framed record.
-pub(super) fn seal(body_row: &[u8], body: &[u8]) -> (Payload, Vec<u8>) {
+pub(super) fn seal(body_row: &[u8], body: &[u8], buffers: &BufferPool) -> (Payload, Vec<u8>) {
     let key = Secret::new(random());
-    let mut sealed = Vec::with_capacity(body.len() + AES_256_GCM.tag_len());
-    sealed.extend_from_slice(body);
-    cipher(key.as_slice())
-        .expect("the key has 32 bytes")
-        .seal_in_place_append_tag(nonce(), Aad::from(body_row), &mut sealed)
-        .expect("a body is shorter than 64 GiB");
-    let payload = Payload { encoding: Encoding::OwnKey, bytes: sealed.into() };
+    let bytes = buffers.fill(body.len() + AES_256_GCM.tag_len(), |sealed| {
+        let (ciphertext, tag) = sealed.split_at_mut(body.len());
+        cipher(key.as_slice())
+            .expect("the key has 32 bytes")
+            .seal_out_of_place_scatter(nonce(), Aad::from(body_row), body, ciphertext, &[], tag)
+            .expect("a body is shorter than 64 GiB");
+    });
+    let payload = Payload { encoding: Encoding::OwnKey, bytes };
     (payload, frame(&[key.as_slice()]))
 }
 
