@@ -94,8 +94,10 @@ pub(super) fn family(name: &str, o: &Options, cache: &Cache) -> Result<ColumnFam
         }
         SM => {
             cf.set_write_buffer_size(records);
-            // Each erasure rewrites the level that receives flushed files, so keep that tiny.
-            cf = partition_by_series(&mut cf, SERIES_PREFIX_LEN, 128 << 10)?;
+            // Compacting flushed files writes one file for each series, however little they hold. So they
+            // wait until they are many, or fill the next level. Each erasure rewrites that, so it stays small.
+            cf.set_level_zero_file_num_compaction_trigger(8);
+            cf = partition_by_series(&mut cf, SERIES_PREFIX_LEN, TABLE_FILE_BYTES)?;
         }
         LOG => cf.set_write_buffer_size(records),
         _ => cf.set_write_buffer_size(4 << 20),

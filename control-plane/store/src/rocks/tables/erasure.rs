@@ -9,6 +9,7 @@ mod blobs;
 mod properties;
 mod queue_files;
 mod ranges;
+mod small_files;
 
 use super::{Tables, handle};
 use crate::{
@@ -56,6 +57,7 @@ impl Tables {
         let erasure = match scope {
             ErasureScope::Deletions(overwritten) => {
                 self.erase_rows(overwritten)?;
+                self.merge_small_files()?;
                 self.compact_to_last_level(LOG, TableFile::has_tombstones)?;
                 self.drop_deleted_bodies()?;
                 Erasure::Done

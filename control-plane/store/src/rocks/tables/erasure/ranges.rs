@@ -39,6 +39,11 @@ impl TableFile {
         self.counts.tombstones > 0
     }
 
+    /// Returns the series of its first key.
+    pub(super) fn series(&self) -> &[u8] {
+        series(&self.first)
+    }
+
     pub(super) fn is_one_series(&self) -> bool {
         series(&self.first) == series(&self.last)
     }
