@@ -25,11 +25,14 @@ use tokio::{
 pub(super) const BATCH_TIMEOUT: Duration = Duration::from_millis(50);
 /// Maximum number of proposals that are queued or batched. Further proposers wait.
 const MAX_QUEUED_PROPOSALS: usize = 1024;
-/// Number of proposals from which a batch counts as crowded.
+/// Number of proposals with a body from which a batch counts as crowded. Others do not count here,
+/// because a lone client's message shares its batch with the result of the one before.
+const CROWDED_BODIES: usize = 2;
+/// Number of proposals of any kind from which a batch counts as crowded, as when a backlog is delivered.
 const CROWDED_BATCH: usize = 6;
 /// Average body size in bytes from which the bodies dominate a batch's cost, so that pausing gains
 /// nothing.
-const LARGE: usize = 32 << 10;
+const LARGE: usize = 256 << 10;
 /// How long after a crowded batch the batcher keeps pausing between batches.
 const CROWDED_WINDOW: Duration = Duration::from_millis(100);
 const MAX_PAUSE: Duration = Duration::from_millis(15);
@@ -139,7 +142,8 @@ async fn gather_until_urgent(gathered: &mut mpsc::Receiver<Waiting>, batch: &mut
 
 fn is_crowded(batch: &[Waiting]) -> bool {
     let bytes: usize = batch.iter().map(|w| w.proposal.body.len()).sum();
-    batch.len() >= CROWDED_BATCH && bytes < batch.len() * LARGE
+    let bodies = batch.iter().filter(|w| !w.proposal.body.is_empty()).count();
+    (bodies >= CROWDED_BODIES || batch.len() >= CROWDED_BATCH) && bytes < bodies.max(1) * LARGE
 }
 
 #[cfg(test)]
@@ -217,6 +221,8 @@ mod tests {
         let ms = Duration::from_millis;
         for (proposals, bytes, took, rest) in [
             (CROWDED_BATCH - 1, 0, ms(8), ms(0)),
+            (1, 100, ms(8), ms(0)),
+            (CROWDED_BODIES, LARGE - 1, ms(8), ms(8)),
             (CROWDED_BATCH, LARGE, ms(8), ms(0)),
             (CROWDED_BATCH, 0, ms(8), ms(8)),
             (CROWDED_BATCH, 0, ms(500), MAX_PAUSE),
