@@ -25,6 +25,7 @@ mod local_registry;
 mod log_store;
 mod metronome;
 mod network;
+mod poll;
 mod purge;
 mod read;
 mod replica_sync;

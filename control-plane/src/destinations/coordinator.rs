@@ -118,10 +118,13 @@ impl LocalCoordinator {
     /// first learn or outwait the quotas that its predecessor granted, so it should not wait for
     /// the first request.
     pub(crate) async fn follow_leadership(self: Arc<Self>, stop: CancellationToken) {
+        let mut poll = self.groups.metronome().poll(POLL_INTERVAL);
+        let mut role_changes = self.groups.role_changes();
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
-                () = self.groups.metronome().sleep(POLL_INTERVAL) => {}
+                () = poll.tick() => {}
+                Ok(()) = role_changes.changed() => poll.note_activity(),
             }
             let mut last = self.coordinator.lock().expect("no panic while held");
             let is_coordinator = self.current(&mut last).is_some();

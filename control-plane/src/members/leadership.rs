@@ -12,8 +12,8 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-/// Interval between leadership checks. Advertisements are only hints: a proposal based on a stale
-/// one is refused.
+/// Interval between leadership checks while leaders change. Advertisements are only hints: a proposal
+/// based on a stale one is refused.
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 /// Minimum interval between two leadership transfers for balancing.
 const BALANCE_INTERVAL: Duration = Duration::from_secs(1);
@@ -54,12 +54,14 @@ pub(crate) async fn run(
     reachability: Arc<Reachability>,
     stop: CancellationToken,
 ) {
-    let mut ticks = groups.metronome().interval(POLL_INTERVAL);
+    let mut poll = groups.metronome().poll(POLL_INTERVAL);
+    let mut role_changes = groups.role_changes();
     let mut next_balance = tokio::time::Instant::now() + BALANCE_INTERVAL;
     let mut since: BTreeMap<GroupId, (u64, tokio::time::Instant)> = BTreeMap::new();
     loop {
         tokio::select! {
-            _ = ticks.tick() => {}
+            () = poll.tick() => {}
+            Ok(()) = role_changes.changed() => poll.note_activity(),
             () = stop.cancelled() => break,
         }
         let mut led = Vec::new();
@@ -82,6 +84,9 @@ pub(crate) async fn run(
                 }
                 None => {
                     since.remove(&group.id());
+                    if group.is_leader() {
+                        poll.note_activity();
+                    }
                 }
             }
         }

@@ -67,9 +67,9 @@ use tokio::sync::{Notify, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 
-/// Interval between checks for time-driven work, such as due retries and expired leases.
+/// Interval between checks for time-driven work, such as due retries and expired leases, while mail moves.
 const TICK: Duration = Duration::from_millis(50);
-/// Interval at which leadership, limits and queue metrics are refreshed.
+/// Interval at which leadership, limits and queue metrics are refreshed, while mail moves.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum number of messages leased in one entry.
 const BATCH: usize = 128;
@@ -322,14 +322,17 @@ impl Dispatch {
         mut missed: watch::Receiver<Missed>,
         stop: CancellationToken,
     ) {
-        let mut ticks = self.0.groups.metronome().interval(TICK);
-        let mut looks = self.0.groups.metronome().interval(POLL_INTERVAL);
+        let mut ticks = self.0.groups.metronome().poll(TICK);
+        let mut looks = self.0.groups.metronome().poll(POLL_INTERVAL);
+        let mut role_changes = self.0.groups.role_changes();
         let mut batches = Vec::new();
         let mut known = Missed::new();
         let mut doubt_changes = self.0.groups.clock().doubt_changes();
         let mut converted_at = self.now();
         self.refresh_holds();
+        self.follow_policy();
         loop {
+            let mut is_activity = true;
             tokio::select! {
                 () = stop.cancelled() => return,
                 n = effects.recv_many(&mut batches, 64) => {
@@ -337,6 +340,7 @@ impl Dispatch {
                     batches.drain(..).for_each(|b| self.effects(b));
                 }
                 () = self.0.work.notified() => {}
+                Ok(()) = role_changes.changed() => {}
                 Ok(()) = missed.changed() => {
                     let now = missed.borrow_and_update().clone();
                     self.missed(&changed_groups(&known, &now));
@@ -347,7 +351,8 @@ impl Dispatch {
                         converted_at = self.follow_clock();
                     }
                 }
-                _ = looks.tick() => {
+                () = looks.tick() => {
+                    is_activity = false;
                     let now = self.now();
                     if converted_at.wall_at(now.steady_ms).abs_diff(now.wall_ms) > MAX_CLOCK_DRIFT_MS {
                         converted_at = self.follow_clock();
@@ -357,7 +362,14 @@ impl Dispatch {
                     self.follow_leadership();
                     self.index().scheduler.limits_changed();
                 }
-                _ = ticks.tick() => self.expire(&expire),
+                () = ticks.tick() => {
+                    is_activity = false;
+                    self.expire(&expire);
+                }
+            }
+            if is_activity {
+                ticks.note_activity();
+                looks.note_activity();
             }
             self.assign();
         }

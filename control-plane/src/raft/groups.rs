@@ -205,6 +205,12 @@ impl Groups {
         self.metronome
     }
 
+    /// Returns a signal for every change of a group's leader or members. A new leader
+    /// [leads](Group::leads) only a moment later, and one that loses its quorum gives no signal.
+    pub(crate) fn role_changes(&self) -> watch::Receiver<()> {
+        self.factory.role_changes.subscribe()
+    }
+
     /// Returns this node's id.
     pub fn node_id(&self) -> u64 {
         self.config.node_id

@@ -12,7 +12,7 @@ use super::{
     state_machine::{EffectBatch, Missed, StateMachine},
     types::TypeConfig,
 };
-use openraft::{Config, Raft, SnapshotPolicy};
+use openraft::{Config, Raft, SnapshotPolicy, async_runtime::WatchReceiver};
 use sealane_runtime::blocking;
 use sealane_store::GroupStore;
 use sealane_types::GroupId;
@@ -34,6 +34,8 @@ pub(super) struct InstanceFactory {
     connections: Arc<Connections>,
     effects: mpsc::Sender<EffectBatch>,
     missed: watch::Sender<Missed>,
+    /// Signalled when the vote, the role, the leader or the membership of any instance changes.
+    pub(super) role_changes: watch::Sender<()>,
 }
 
 /// A running Raft instance, and the flag that stops its state machine.
@@ -72,6 +74,7 @@ impl InstanceFactory {
             connections: Connections::new(config.cluster_id.clone(), config.node_id, config.identity.clone()),
             effects,
             missed,
+            role_changes: watch::Sender::default(),
         })
     }
 
@@ -111,6 +114,14 @@ impl InstanceFactory {
             machine,
         )
         .await?;
+        let mut role = raft.server_metrics();
+        let role_changes = self.role_changes.clone();
+        // The task ends with the instance.
+        tokio::spawn(async move {
+            while role.changed().await.is_ok() {
+                role_changes.send_replace(());
+            }
+        });
         Ok(Instance { raft, feed, retired })
     }
 }

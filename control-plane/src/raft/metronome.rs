@@ -16,10 +16,14 @@ impl Metronome {
 
     /// Sleeps until the next multiple of `period`, which is at most `period` away.
     pub(crate) fn sleep(self, period: Duration) -> Sleep {
-        let now = Instant::now();
-        let past = (now - self.0).as_nanos().checked_rem(period.as_nanos());
+        tokio::time::sleep_until(self.next_multiple(period, Instant::now()))
+    }
+
+    /// Returns the first multiple of `period` that is later than `after`.
+    pub(super) fn next_multiple(self, period: Duration, after: Instant) -> Instant {
+        let past = (after - self.0).as_nanos().checked_rem(period.as_nanos());
         let past = past.and_then(|nanos| u64::try_from(nanos).ok());
-        tokio::time::sleep_until(now + period - Duration::from_nanos(past.unwrap_or(0)))
+        after + period - Duration::from_nanos(past.unwrap_or(0))
     }
 
     /// Returns an interval that ticks at once, and then at the multiples of `period`. It skips

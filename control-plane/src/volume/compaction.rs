@@ -76,9 +76,10 @@ pub(crate) async fn run(
 ) {
     let mut next_sweep = Instant::now() + SWEEP_INTERVAL;
     let mut activity = BTreeMap::new();
+    let mut poll = groups.metronome().poll(POLL_INTERVAL);
     loop {
         tokio::select! {
-            () = groups.metronome().sleep(POLL_INTERVAL) => {}
+            () = poll.tick() => {}
             () = stop.cancelled() => return,
         }
         for group in groups.iter() {
@@ -87,6 +88,9 @@ pub(crate) async fn run(
             if activity.is_due(group.last_log_index(), now) || groups.is_full() {
                 group.compact(groups.is_full(), now).await;
                 group.record_cluster_version().await;
+            }
+            if activity.grown_at == now || groups.is_full() {
+                poll.note_activity();
             }
         }
         if Instant::now() >= next_sweep {

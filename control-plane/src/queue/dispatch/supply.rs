@@ -19,16 +19,18 @@ const PAUSE: Duration = Duration::from_millis(100);
 impl Dispatch {
     /// Requests rate tokens from the quota coordinator as needed, until `stop`.
     pub(crate) async fn supply_tokens(self, mut coordinator: TokenClient, stop: CancellationToken) {
+        let mut poll = self.0.groups.metronome().poll(PAUSE);
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
                 () = self.0.short.notified() => {}
-                () = self.0.groups.metronome().sleep(PAUSE) => {}
+                () = poll.tick() => {}
             }
             let short = self.short();
             if short.is_empty() {
                 continue;
             }
+            poll.note_activity();
             let wanted = short.iter().map(|s| Tokens { destination: s.destination.clone(), count: s.tokens });
             let asked = self.steady_ms();
             match coordinator.ask(wanted.collect()).await {
