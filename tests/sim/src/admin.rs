@@ -1,13 +1,19 @@
-//! The simulated operator, who applies a policy with short retry delays, probes the cluster, and
-//! releases mail that was held because relays died.
+//! The simulated operator, who applies a policy with short retry delays, probes the cluster, adds
+//! and removes nodes, and releases mail that was held because relays died.
 use crate::{
-    node, probes,
+    node,
+    probes::{self, Turnover},
     relay::{Outside, now_ms},
+    sink::{EXPIRING_DOMAIN, EXPIRING_LIFETIME_MS},
 };
 use sealane_runtime::{grpc, identity::Identity};
+use sealane_types::DAY_MS;
 use sealane_wire::{
     RELAY_DEATH_HOLD,
-    v1::{self, admin_client::AdminClient, change_messages_request::Action, policy_client::PolicyClient},
+    v1::{
+        self, admin_client::AdminClient, change_messages_request::Action, change_node_request,
+        policy_client::PolicyClient,
+    },
 };
 use std::{
     sync::atomic::{AtomicBool, Ordering},
@@ -22,32 +28,30 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause before such a call is repeated.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
+/// The lifetime of ordinary mail, which no run reaches.
+const LIFETIME_MS: u64 = 5 * DAY_MS;
+
 /// Applies the policy, retrying until it succeeds.
 pub(crate) async fn run(identity: Identity, nodes: usize) {
     for n in (0..nodes).cycle() {
         tokio::time::sleep(RETRY_DELAY).await;
-        if apply_destination(n, &identity, "*").await.is_ok() {
+        let documents = vec![destination("*", LIFETIME_MS), destination(EXPIRING_DOMAIN, EXPIRING_LIFETIME_MS)];
+        if apply(n, &identity, documents).await.is_ok() {
             return crate::note!("the policy is in force");
         }
     }
 }
 
-/// Applies a Destination document, and returns the resulting revision.
-async fn apply_destination(n: usize, identity: &Identity, name: &str) -> anyhow::Result<u64> {
-    let request = v1::PolicyApplyRequest {
-        documents: vec![v1::Document {
-            kind: Some(v1::document::Kind::Destination(v1::DestinationDocument {
-                name: name.into(),
-                retry: Some(v1::RetrySchedule {
-                    delays_ms: vec![1000, 3000, 5000],
-                    lifetime_ms: 5 * 24 * 3600 * 1000,
-                    tls_lifetime_ms: 24 * 3600 * 1000,
-                }),
-                ..Default::default()
-            })),
-        }],
-        ..Default::default()
-    };
+fn destination(name: &str, lifetime_ms: u64) -> v1::Document {
+    let delays_ms = vec![1000, 3000, 5000];
+    let retry = Some(v1::RetrySchedule { delays_ms, lifetime_ms, tls_lifetime_ms: lifetime_ms.min(DAY_MS) });
+    let document = v1::DestinationDocument { name: name.into(), retry, ..Default::default() };
+    v1::Document { kind: Some(v1::document::Kind::Destination(document)) }
+}
+
+/// Applies documents, and returns the resulting revision.
+async fn apply(n: usize, identity: &Identity, documents: Vec<v1::Document>) -> anyhow::Result<u64> {
+    let request = v1::PolicyApplyRequest { documents, ..Default::default() };
     let mut client = PolicyClient::new(grpc::channel(&node::address(n), identity)?);
     Ok(tokio::time::timeout(CALL_TIMEOUT, client.apply(request)).await??.into_inner().revision)
 }
@@ -60,7 +64,7 @@ pub(crate) async fn probe(identity: &Identity, nodes: usize, shards: u32, outsid
         if let Some(n) = through {
             // The name is new, so that group 0 must commit.
             let name = format!("probe-{}.example", now_ms());
-            match apply_destination(n, identity, &name).await {
+            match apply(n, identity, vec![destination(&name, LIFETIME_MS)]).await {
                 Ok(revision) => {
                     let mut probes = outside.probes();
                     probes.policy_through = None;
@@ -74,6 +78,36 @@ pub(crate) async fn probe(identity: &Identity, nodes: usize, shards: u32, outsid
             tokio::time::sleep(RETRY_DELAY).await;
         }
     }
+}
+
+/// Carries out [`probes::Probes::turnover`], asking the nodes in turn.
+pub(crate) async fn change_nodes(identity: &Identity, nodes: usize, outside: &Outside) {
+    for n in (0..nodes).cycle() {
+        tokio::time::sleep(RETRY_DELAY).await;
+        let Some(turnover) = outside.probes().turnover.clone() else { continue };
+        if let Ok(Ok(true)) = tokio::time::timeout(CALL_TIMEOUT, advance_turnover(n, identity, &turnover)).await {
+            outside.probes().turnover = None;
+        }
+    }
+}
+
+/// Takes the next step of a turnover, as far as the nth node knows. Returns whether it is done.
+async fn advance_turnover(n: usize, identity: &Identity, turnover: &Turnover) -> anyhow::Result<bool> {
+    let mut client = AdminClient::new(grpc::channel(&node::address(n), identity)?);
+    let listed = client.list_nodes(v1::ListNodesRequest {}).await?.into_inner().nodes;
+    let latest = |name: &str| listed.iter().filter(|node| node.name == name).max_by_key(|node| node.node_id);
+    let Some((joins, leaves)) = latest(&turnover.joins).zip(latest(&turnover.leaves)) else {
+        return Ok(false);
+    };
+    let (action, node) = match (joins.state.as_str(), leaves.state.as_str()) {
+        ("spare", _) => (change_node_request::Action::Add, joins),
+        ("active", "active") => (change_node_request::Action::Remove, leaves),
+        states => return Ok(states == ("active", "removed")),
+    };
+    crate::note!("the operator asks to {action:?} {}", node.name);
+    let request = v1::ChangeNodeRequest { action: action.into(), node: node.node_id.to_string(), ..Default::default() };
+    client.change_node(request).await?;
+    Ok(false)
 }
 
 /// Checks that each group has a leader which reports all its replicas as in sync.

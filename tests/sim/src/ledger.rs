@@ -1,6 +1,10 @@
 //! The ledger, which checks what was offered, answered and delivered, without using the product's
 //! state.
-use crate::note;
+use crate::{
+    note,
+    plan::SKEW_MS,
+    sink::{EXPIRING_DOMAIN, EXPIRING_LIFETIME_MS},
+};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,6 +15,9 @@ const ONE_IN: u64 = 10;
 
 /// A message id, as bytes.
 pub(crate) type Id = [u8; 16];
+
+/// The digest of an idempotency key.
+pub(crate) type Key = [u8; 16];
 
 /// What the relay told its client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,6 +37,9 @@ pub(crate) enum Answer {
 #[derive(Debug)]
 struct Offer {
     answer: Answer,
+    /// When it was made, in simulated milliseconds.
+    at_ms: u64,
+    key: Option<Key>,
     digest: [u8; 32],
     recipients: Vec<Recipient>,
 }
@@ -80,6 +90,10 @@ pub(crate) struct Counts {
     pub(crate) leases: u64,
     /// Delivery results that were deliberately sent under a stale epoch.
     pub(crate) lies: u64,
+    /// Replies that named an earlier message with the same idempotency key.
+    pub(crate) repeated: u64,
+    /// Recipients that were bounced at the end of their lifetime.
+    pub(crate) expired: u64,
 }
 
 /// Everything that clients and next hops have observed.
@@ -87,6 +101,8 @@ pub(crate) struct Counts {
 pub(crate) struct Ledger {
     offers: BTreeMap<Id, Offer>,
     by_mailbox: BTreeMap<String, (Id, usize)>,
+    /// The message of each idempotency key that was accepted or delivered.
+    by_key: BTreeMap<Key, Id>,
     holdings: BTreeMap<(Id, u32), Vec<HeldLease>>,
     /// The highest lease epoch seen for each recipient.
     epochs: BTreeMap<(Id, u32), u64>,
@@ -129,6 +145,7 @@ impl Ledger {
             delivered: recipients().filter(|r| r.delivered > 0).count() as u64,
             duplicates: recipients().map(|r| u64::from(r.delivered.saturating_sub(1))).sum(),
             returned: recipients().filter(|r| r.returned).count() as u64,
+            expired: recipients().filter(|r| r.returned && !r.failed).count() as u64,
             ..self.counts
         }
     }
@@ -138,13 +155,13 @@ impl Ledger {
     }
 
     /// Records a message. Call it before sending any of the message to the cluster.
-    pub(crate) fn offer(&mut self, id: Id, digest: [u8; 32], mailboxes: Vec<String>) {
+    pub(crate) fn offer(&mut self, id: Id, key: Option<Key>, digest: [u8; 32], mailboxes: Vec<String>, at_ms: u64) {
         note!("offer {} to {}", hex(&id), mailboxes.join(" "));
         for (n, m) in mailboxes.iter().enumerate() {
             self.by_mailbox.insert(m.clone(), (id, n));
         }
         let recipients = mailboxes.into_iter().map(|mailbox| Recipient { mailbox, ..Default::default() });
-        self.offers.insert(id, Offer { answer: Answer::None, digest, recipients: recipients.collect() });
+        self.offers.insert(id, Offer { answer: Answer::None, at_ms, key, digest, recipients: recipients.collect() });
     }
 
     /// Records the reply that the client got.
@@ -153,9 +170,37 @@ impl Ledger {
         let Some(o) = self.offers.get_mut(&id) else {
             return;
         };
-        o.answer = answer;
+        // The reply to a repetition may come before the message's own.
+        let answers = [o.answer, answer];
+        let is_accepted = answers.contains(&Answer::Accepted);
+        o.answer = if is_accepted { Answer::Accepted } else { answer };
         if answer.refuses() && o.recipients.iter().any(|r| r.delivered > 0) {
             self.broken(format!("INV-5 (refused): {} was refused after it was delivered", hex(&id)));
+        }
+        if is_accepted {
+            self.use_key(id);
+            if answers.iter().any(|answer| answer.refuses()) {
+                self.broken(format!("INV-26: {} was both refused and named in a reply", hex(&id)));
+            }
+        }
+    }
+
+    /// Records the reply that `id` repeats the message `first`, which is thereby accepted.
+    pub(crate) fn repeated(&mut self, id: Id, first: Id) {
+        self.counts.repeated += 1;
+        let key = |id| self.offers.get(&id).and_then(|o| o.key);
+        if key(id) != key(first) {
+            self.broken(format!("INV-26: {} does not have the key of {}", hex(&first), hex(&id)));
+        }
+        self.answer(first, Answer::Accepted, "by a repetition");
+    }
+
+    /// Checks that no other message with the key of `id` was accepted or delivered.
+    fn use_key(&mut self, id: Id) {
+        let Some(key) = self.offers.get(&id).and_then(|o| o.key) else { return };
+        let first = *self.by_key.entry(key).or_insert(id);
+        if first != id {
+            self.broken(format!("INV-26: {} and {} have one key", hex(&first), hex(&id)));
         }
     }
 
@@ -214,6 +259,7 @@ impl Ledger {
                 hex(&id)
             ));
         }
+        self.use_key(id);
         let Some(o) = self.offers.get_mut(&id) else {
             return;
         };
@@ -259,10 +305,13 @@ impl Ledger {
 
     /// Records a bounce for `mailbox`. `delivered` is true if it reached the sender, and false if a
     /// relay only fetched it.
-    pub(crate) fn report(&mut self, report: Id, mailbox: &str, delivered: bool) {
+    pub(crate) fn report(&mut self, report: Id, mailbox: &str, delivered: bool, now_ms: u64) {
         let Some((id, n)) = self.by_mailbox.get(mailbox).copied() else {
             return self.broken(format!("a report names {mailbox}, whom nobody wrote to"));
         };
+        // One leader's clock may have been slow, and the next one's fast.
+        let age_ms = self.offers.get(&id).map_or(0, |o| now_ms - o.at_ms) + 2 * SKEW_MS.unsigned_abs();
+        let may_have_expired = mailbox.ends_with(EXPIRING_DOMAIN) && age_ms >= EXPIRING_LIFETIME_MS;
         let Some(r) = self.offers.get_mut(&id).and_then(|o| o.recipients.get_mut(n)) else {
             return;
         };
@@ -271,10 +320,8 @@ impl Ledger {
         let reports = r.reports.len();
         let delivered = r.delivered;
         let failed = r.failed;
-        if !failed {
-            // No simulated message reaches its lifetime, so this bounce is wrong even if a node's
-            // clock is skewed.
-            self.broken(format!("DSN: {mailbox} was returned, and nobody had refused it"));
+        if !failed && !may_have_expired {
+            self.broken(format!("DSN: {mailbox} was returned before its time, and nobody had refused it"));
         }
         if reports > 1 {
             self.broken(format!("DSN: {mailbox} failed with {reports} reports"));

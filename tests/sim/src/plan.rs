@@ -37,6 +37,8 @@ pub(crate) enum FaultKind {
     Outage,
     /// A node's stored vote is damaged, and no operator helps. See [`Plan::damage`].
     Damage,
+    /// A new node joins, and an old one leaves. See [`Plan::turnover`].
+    Turnover,
 }
 
 /// The kinds of fault that may be scheduled at any time.
@@ -124,10 +126,14 @@ pub(crate) struct Plan {
     pub(crate) cuts_installs: bool,
     /// Whether the nodes are configured to heal.
     pub(crate) heals: bool,
+    /// One in this many messages has an idempotency key, and is sent several times. 0: none.
+    pub(crate) keyed_every: u32,
+    /// Whether some mail goes to a domain that defers it until it expires, unless clocks are wild.
+    pub(crate) expires: bool,
 }
 
 /// The maximum skew of roughly synchronised clocks.
-const SKEW_MS: i64 = 900;
+pub(crate) const SKEW_MS: i64 = 900;
 /// The duration of a split, which exceeds the control plane's timeout for a commit (25 s).
 const SPLIT: Duration = Duration::from_secs(27);
 /// The duration of an outage. It exceeds an election plus the 10 s for which a leader keeps its log
@@ -200,6 +206,8 @@ impl Plan {
             short_timeout_every: *[0, 0, 4, 8].choose(&mut r).unwrap_or(&0),
             cuts_installs: false,
             heals: false,
+            keyed_every: 0,
+            expires: false,
         };
         if r.random_bool(0.125) {
             plan.split();
@@ -214,7 +222,26 @@ impl Plan {
         if r.random_bool(0.25) {
             plan.damage(&mut r);
         }
+        if r.random_bool(0.35) && !plan.heals {
+            plan.turnover(&mut r);
+        }
+        plan.keyed_every = *[0, 4].choose(&mut r).unwrap_or(&0);
+        plan.expires = r.random_bool(0.7);
         plan
+    }
+
+    /// Returns whether mail is to expire. A message that a wild clock has dated may do so an hour late.
+    pub(crate) fn has_expiry(&self) -> bool {
+        self.expires && self.skew_ms == SKEW_MS
+    }
+
+    /// Replaces a node early in the storm, so that the other faults meet the moving replicas.
+    fn turnover(&mut self, r: &mut StdRng) {
+        self.faults.retain(|fault| fault.kind != FaultKind::Flip);
+        let at = Duration::from_millis(r.random_range(0..4000));
+        let whom = r.random_range(0..60);
+        self.faults.push(Fault { at, length: Duration::ZERO, kind: FaultKind::Turnover, whom, other: 0, variant: 0 });
+        self.faults.sort_by_key(|fault| fault.at);
     }
 
     /// Damages a volume early in the storm, so that the other faults meet its healing. The `variant` adds

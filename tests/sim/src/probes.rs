@@ -25,6 +25,15 @@ pub(crate) struct Probes {
     /// Whether a delivery needs a connection slot. It does not in the storm, so that the shards' leases go
     /// on while group 0 is down.
     pub(crate) needs_slots: bool,
+    /// The change of nodes that the operator is to make.
+    pub(crate) turnover: Option<Turnover>,
+}
+
+/// The names of a node that is to be added, and of one that is to be removed.
+#[derive(Debug, Clone)]
+pub(crate) struct Turnover {
+    pub(crate) joins: String,
+    pub(crate) leaves: String,
 }
 
 impl Probes {

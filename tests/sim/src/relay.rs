@@ -3,11 +3,11 @@
 mod slots;
 
 use crate::{
-    ledger::{Answer, HeldLease, Ledger},
+    ledger::{Answer, HeldLease, Key, Ledger},
     node, note,
     plan::Plan,
     probes::{self, Probes},
-    sink::{Sink, Verdict},
+    sink::{EXPIRING_DOMAIN, Sink, Verdict},
     witness::Witness,
     zombie,
 };
@@ -96,8 +96,11 @@ pub(crate) fn name(n: usize) -> String {
 }
 
 /// A message that a client is about to send.
+#[derive(Clone)]
 struct Draft {
     shard: ShardId,
+    /// The idempotency key, whose home is `shard`.
+    key: Option<Key>,
     /// The domain of each recipient.
     destinations: Vec<&'static str>,
     /// The size of the body, in bytes.
@@ -164,6 +167,11 @@ impl Process {
         self.rng.borrow_mut().random_range(from..=to.max(from))
     }
 
+    /// Returns true in one of `every` calls, or never if that is 0.
+    fn is_one_in(&self, every: u32) -> bool {
+        every > 0 && self.pick(1, every.into()) == 1
+    }
+
     fn outside(&self) -> &Outside {
         &self.relay.outside
     }
@@ -190,9 +198,21 @@ impl Process {
             if self.outside().busy.load(std::sync::atomic::Ordering::Relaxed)
                 && let Some(shard) = self.submit.choose_shard()
             {
-                self.transaction(self.random_draft(shard)).await;
+                let draft = self.random_draft(shard);
+                if draft.key.is_some() {
+                    // One repetition tends to overlap with the first request, and the other follows it.
+                    for delay_ms in [self.pick(0, 100), self.pick(100, 6000)] {
+                        spawn_local(self.clone().repeat(draft.clone(), Duration::from_millis(delay_ms)));
+                    }
+                }
+                self.transaction(draft).await;
             }
         }
+    }
+
+    async fn repeat(self: Rc<Self>, draft: Draft, delay: Duration) {
+        sleep(delay).await;
+        self.transaction(draft).await;
     }
 
     /// Sends the messages that [`Probes`] requests for one shard.
@@ -203,7 +223,7 @@ impl Process {
             if !is_requested || self.submit.leader(shard).is_none() {
                 continue;
             }
-            let draft = Draft { shard, destinations: vec!["good.example"], size: 60, timeout: self.relay.plan.timeout };
+            let draft = self.small_draft(shard, "good.example");
             if self.transaction(draft).await == Answer::Accepted
                 && let Some(left) = self.outside().probes().messages.get_mut(&shard.get())
             {
@@ -220,7 +240,7 @@ impl Process {
             let Some((domain, shard)) = wanted.and_then(|domain| Some((domain, self.submit.choose_shard()?))) else {
                 continue;
             };
-            let draft = Draft { shard, destinations: vec![domain], size: 60, timeout: self.relay.plan.timeout };
+            let draft = self.small_draft(shard, domain);
             let process = self.clone();
             spawn_local(async move {
                 if process.transaction(draft).await == Answer::Accepted {
@@ -233,17 +253,18 @@ impl Process {
     /// Picks the timeout of the next client. The relay withdraws an enqueue five seconds before it
     /// expires.
     fn timeout(&self) -> Duration {
-        let every = u64::from(self.relay.plan.short_timeout_every);
-        if every > 0 && self.pick(1, every) == 1 {
+        if self.is_one_in(self.relay.plan.short_timeout_every) {
             return Duration::from_millis(self.pick(5001, 5300));
         }
         self.relay.plan.timeout
     }
 
+    fn small_draft(&self, shard: ShardId, domain: &'static str) -> Draft {
+        Draft { shard, key: None, destinations: vec![domain], size: 60, timeout: self.relay.plan.timeout }
+    }
+
     fn random_draft(&self, shard: ShardId) -> Draft {
-        let every = u64::from(self.relay.plan.large_every);
-        let large = every > 0 && self.pick(1, every) == 1;
-        let size = if large {
+        let size = if self.is_one_in(self.relay.plan.large_every) {
             // Usually all chunks travel with the envelope. Every fourth message is larger, so that
             // chunks are uploaded first.
             CHUNK_SIZE * (1 + usize::from(self.serial.get().is_multiple_of(4))) + 200_000
@@ -251,9 +272,13 @@ impl Process {
             usize::try_from(self.pick(60, self.relay.plan.body as u64)).unwrap_or(60)
         };
         let recipients = 0..self.pick(1, 3);
+        // A message has the longest lifetime of its recipients, so these get no company.
+        let expires = self.relay.plan.has_expiry() && self.is_one_in(8);
+        let destination = |_| if expires { EXPIRING_DOMAIN } else { Sink::destination(self.pick(0, 99)) };
         Draft {
             shard,
-            destinations: recipients.map(|_| Sink::destination(self.pick(0, 99))).collect(),
+            key: self.is_one_in(self.relay.plan.keyed_every).then(|| self.rng.borrow_mut().random()),
+            destinations: recipients.map(destination).collect(),
             size,
             timeout: self.timeout(),
         }
@@ -275,7 +300,7 @@ impl Process {
         let mut body = format!("Subject: {serial}\r\nMessage-ID: <{id}@sim>\r\n\r\n").into_bytes();
         body.resize(body.len() + draft.size, b'x');
         let digest: [u8; 32] = Sha256::digest(&body).into();
-        self.outside().ledger().offer(raw, digest, mailboxes.clone());
+        self.outside().ledger().offer(raw, draft.key, digest, mailboxes.clone(), now_ms());
         let total = body.len() as u64;
         let mut hasher = self.submit.body_hasher(id.shard());
         hasher.update(&body);
@@ -306,10 +331,11 @@ impl Process {
         };
         let envelope = submission.envelope.clone();
         let again = (self.pick(0, 7) == 0).then(|| submission.clone());
-        let outcome = self.submit.submit(submission, deadline).await;
+        let key = draft.key.map(|key| v1::IdempotencyKey { digest: key.to_vec().into(), ..Default::default() });
+        let outcome = self.submit.submit_with_key(submission, key.as_ref(), deadline).await;
         if let Some(again) = again.filter(|_| outcome.is_ok()) {
             // Repeat the request as if its reply had been lost. That must change nothing.
-            let repeated = self.submit.submit(again, deadline + self.relay.plan.timeout).await;
+            let repeated = self.submit.submit_with_key(again, key.as_ref(), deadline + self.relay.plan.timeout).await;
             if let Err(e @ (SubmitError::Transient(_) | SubmitError::Rejected(_))) = repeated {
                 let what = format!("INV-5 (accepted): {id} was accepted, and asked again it is not: {e}");
                 self.outside().ledger().violate(what);
@@ -317,10 +343,13 @@ impl Process {
         }
         let (answer, why) = match &outcome {
             Ok(_) => {
-                if let Err(what) = self.outside().witness.acknowledged(raw) {
-                    self.outside().ledger().violate(what);
-                }
+                self.check_stored(id);
                 (Answer::Accepted, String::new())
+            }
+            Err(e @ SubmitError::Repeated(first)) => {
+                self.check_stored(*first);
+                self.outside().ledger().repeated(raw, *first.as_bytes());
+                (if *first == id { Answer::Accepted } else { Answer::Refused }, e.to_string())
             }
             Err(SubmitError::Unknown) => (Answer::Silence, String::new()),
             Err(e @ SubmitError::Transient(_)) => (Answer::Withdrawn, e.to_string()),
@@ -356,6 +385,12 @@ impl Process {
             self.deliver.granted(lease, grant.node, grant.since);
         }
         answer
+    }
+
+    fn check_stored(&self, acknowledged: MessageId) {
+        if let Err(what) = self.outside().witness.acknowledged(*acknowledged.as_bytes()) {
+            self.outside().ledger().violate(what);
+        }
     }
 
     // ---- mail out
@@ -513,7 +548,7 @@ impl Process {
         let failed = text.lines().filter_map(|l| l.strip_prefix("Final-Recipient: rfc822; "));
         for mailbox in failed {
             note!("report {id} returns {mailbox}");
-            ledger.report(*id.as_bytes(), mailbox.trim(), delivered);
+            ledger.report(*id.as_bytes(), mailbox.trim(), delivered, now_ms());
         }
     }
 

@@ -32,7 +32,10 @@ const NEEDED: [&str; 5] = [
 ];
 
 /// The further counters that must not be zero after `VERY_MANY` runs.
-const NEEDED_OF_VERY_MANY: [&str; 13] = [
+const NEEDED_OF_VERY_MANY: [&str; 16] = [
+    "nodes that left",
+    "repetitions recognised by their key",
+    "recipients expired",
     "long outages of a leader",
     "relay kills",
     "links held",
@@ -99,6 +102,8 @@ impl Report {
         self.count("recipients delivered", c.delivered);
         self.count("duplicates", c.duplicates);
         self.count("recipients returned with a report", c.returned);
+        self.count("recipients expired", c.expired);
+        self.count("repetitions recognised by their key", c.repeated);
         self.count("leases", c.leases);
         self.count("reports under an old epoch", c.lies);
     }

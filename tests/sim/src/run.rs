@@ -3,6 +3,7 @@
 mod links;
 mod policy;
 mod redundancy;
+mod turnover;
 
 use crate::{
     audit::Audit,
@@ -55,6 +56,10 @@ pub(crate) struct Simulation<'a> {
     pub(crate) sim: turmoil::Sim<'a>,
     pub(crate) plan: Rc<Plan>,
     pub(crate) hosts: Vec<Host>,
+    /// The node that a turnover starts.
+    newcomer: Option<Host>,
+    /// The node that is leaving in its favour.
+    leaver: Option<usize>,
     pub(crate) outside: Outside,
     pub(crate) witness: Witness,
     pub(crate) relays: Vec<Rc<Cell<u64>>>,
@@ -100,6 +105,7 @@ pub(crate) fn run(plan: Plan) -> anyhow::Result<Report> {
     storm.end(&mut s);
     let accepted = s.outside.ledger().counts().accepted - accepted_before;
     s.report.count("acknowledged in the storm", accepted);
+    s.finish_turnover()?;
     s.settle()?;
     s.converge()?;
     if s.sound() {
@@ -135,21 +141,12 @@ impl Simulation<'_> {
             .build();
         let witness = Witness::default();
         let mut hosts = Vec::new();
-        for n in 0..plan.nodes {
+        for n in 0..=plan.nodes {
             let seed = plan.seed ^ ((n as u64 + 1) << 32);
             let disk = Disk::new(&node::name(n), seed, plan.sync_us, witness.clone());
-            witness.watch(disk.clone());
             disk.set(|f| f.lies = plan.lies);
             let (identity, files) = pki.issue(Role::Control, &node::name(n))?;
-            let host = Host::new(&plan, n, disk, identity, &files)?;
-            hosts.push(host.clone());
-            sim.host(node::name(n), move || {
-                let host = host.clone();
-                async move {
-                    host.run().await;
-                    Ok(())
-                }
-            });
+            hosts.push(Host::new(&plan, n, disk, identity, &files)?);
         }
         let outside = Outside {
             ledger: Arc::new(Mutex::new(Ledger::default())),
@@ -186,14 +183,17 @@ impl Simulation<'_> {
                 tokio::join!(
                     crate::admin::release_held(admin.clone(), nodes, &outside.busy),
                     crate::admin::probe(&admin, nodes, shards, &outside),
+                    crate::admin::change_nodes(&admin, nodes, &outside),
                 );
                 Ok(())
             }
         });
-        Ok(Self {
+        let mut simulation = Self {
             sim,
             plan,
-            hosts,
+            hosts: Vec::new(),
+            newcomer: hosts.pop(),
+            leaver: None,
             outside,
             witness,
             relays,
@@ -204,7 +204,21 @@ impl Simulation<'_> {
             replaced: false,
             planned_elections: 0,
             discarded: None,
-        })
+        };
+        hosts.into_iter().for_each(|host| simulation.start_host(host));
+        Ok(simulation)
+    }
+
+    fn start_host(&mut self, host: Host) {
+        self.witness.watch(host.disk.clone());
+        self.hosts.push(host.clone());
+        self.sim.host(host.name.clone(), move || {
+            let host = host.clone();
+            async move {
+                host.run().await;
+                Ok(())
+            }
+        });
     }
 
     /// Advances the simulation by one tick, and handles the nodes that died or are due to restart.

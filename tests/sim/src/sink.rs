@@ -3,6 +3,10 @@
 use sealane_wire::v1;
 use std::collections::BTreeMap;
 
+/// The domain that defers all mail, and the lifetime of that mail.
+pub(crate) const EXPIRING_DOMAIN: &str = "gone.example";
+pub(crate) const EXPIRING_LIFETIME_MS: u64 = 8000;
+
 /// What a server says about a recipient.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Verdict {
@@ -71,6 +75,7 @@ impl Sink {
             _ if !ours => Verdict::Accepts,
             "grey.example" if *times == 1 => Verdict::Defers,
             "unknown.example" => Verdict::Refuses,
+            EXPIRING_DOMAIN => Verdict::Defers,
             "hole.example" if !self.open => Verdict::Defers,
             _ => Verdict::Accepts,
         }

@@ -110,7 +110,7 @@ impl Storm {
     }
 
     fn inject(&mut self, s: &mut Simulation<'_>, fault: Fault) {
-        let n = fault.whom % self.plan.nodes;
+        let n = fault.whom % s.hosts.len();
         note!("fault {fault:?}");
         match fault.kind {
             FaultKind::PowerLoss => self.take_down(s, fault, n, Death::Power),
@@ -124,7 +124,7 @@ impl Storm {
                 }
             }
             FaultKind::Blackout => {
-                for n in 0..self.plan.nodes {
+                for n in 0..s.hosts.len() {
                     self.take_down(s, fault, n, Death::Power);
                 }
             }
@@ -242,6 +242,7 @@ impl Storm {
                     _ => {}
                 }
             }
+            FaultKind::Turnover => s.begin_turnover(n),
             FaultKind::Clock => {
                 let host = self.any_host(fault.whom);
                 let max = self.plan.skew_ms;

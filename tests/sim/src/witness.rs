@@ -133,6 +133,11 @@ impl Witness {
         self.lock().disks.push(disk);
     }
 
+    /// Ceases to watch the disk that was added last.
+    pub(crate) fn unwatch_last(&self) {
+        self.lock().disks.pop();
+    }
+
     /// Enables or disables the checks of majorities.
     pub(crate) fn steady(&self, yes: bool) {
         self.lock().steady = yes;

@@ -86,7 +86,7 @@ impl Simulation<'_> {
     }
 
     /// Requests a commit in every group. That of group 0 goes through the given host.
-    fn probe_groups(&self, host: usize) {
+    pub(super) fn probe_groups(&self, host: usize) {
         let mut probes = self.outside.probes();
         probes.messages = (1..=self.plan.shards).map(|shard| (shard, 1)).collect();
         probes.policy_through = Some(host);
