@@ -1,6 +1,7 @@
 //! Measures the CPU use of a cluster through which no mail flows.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
@@ -19,13 +20,13 @@ pub(crate) struct Figures {
     pub(crate) cores: BTreeMap<String, f64>,
 }
 
-/// Starts the cluster of the case `base`, lets it rest, and measures it for `period`.
+/// Starts the cluster of the case `base` from the programs in `build`, lets it rest, and measures it for `period`.
 ///
 /// # Errors
 /// When it does not start, or a process ends.
-pub(crate) fn run(period: Duration) -> Result<Figures> {
+pub(crate) fn run(period: Duration, build: &Path) -> Result<Figures> {
     let base = Case::base();
-    let bed = Testbed::start(base.nodes, base.shards, false)?;
+    let bed = Testbed::start_with(base.nodes, base.shards, false, |cluster| cluster.binaries(build.to_owned()))?;
     // The connections of the first messages close meanwhile.
     std::thread::sleep(period / 4);
     let cores = bed.main.block_on(cores(&bed, period))?;

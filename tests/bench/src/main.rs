@@ -36,6 +36,7 @@ mod run;
 mod searches;
 mod sender;
 mod sink;
+mod small_machine;
 mod soak;
 mod times;
 mod waiting;
@@ -59,7 +60,7 @@ struct Args {
     /// Also run the cases on this mail server, and print the ratio.
     #[arg(long, value_enum)]
     peer: Option<Peer>,
-    /// Also run the cases of the main table on the build in this folder, and print the ratio. The
+    /// Also run `idle` and the cases of the main table on the build in this folder, and print the ratio. The
     /// folder needs control-plane, relay-node and sealane.
     #[arg(long, value_name = "FOLDER")]
     against: Option<PathBuf>,
@@ -73,6 +74,9 @@ struct Args {
     /// Send this many messages under faults, instead of running cases. It needs root.
     #[arg(long, value_name = "MESSAGES", conflicts_with_all = ["cases", "cost", "against", "peer", "smoke"])]
     soak: Option<usize>,
+    /// Run a site of one machine with this many MiB of memory, instead of running cases. It needs root.
+    #[arg(long, value_name = "MIB", conflicts_with_all = ["cases", "cost", "soak", "against", "peer", "smoke"])]
+    memory: Option<u64>,
     /// With --soak: the seconds from one fault to the next.
     #[arg(long, requires = "soak", default_value_t = 60, value_parser = clap::value_parser!(u64).range(6..))]
     interval: u64,
@@ -158,6 +162,10 @@ fn main() -> Result<()> {
     if let Some(messages) = args.soak {
         return soak::run(messages, Duration::from_secs(args.interval), &args.report);
     }
+    if let Some(mib) = args.memory {
+        println!("{}", small_machine::run(&own_build()?, mib)?);
+        return Ok(());
+    }
     let selected = cases::select(&args.cases)?;
     let mut report = Report::new(args.smoke);
     run_table(&args, &runnable(&args, selected.cases)?, &mut report)?;
@@ -181,7 +189,10 @@ fn main() -> Result<()> {
     if selected.idle {
         eprintln!("== {}", cases::IDLE);
         let period = Duration::from_secs(if args.smoke { 1 } else { 60 });
-        report.idle = Some(idle::run(period).context("case idle")?);
+        let other = args.against.as_deref().map(build_in).transpose()?;
+        report.idle = Some(idle::run(period, &own_build()?).context("case idle")?);
+        report.idle_against =
+            other.map(|build| idle::run(period, &build)).transpose().context("case idle (against)")?;
         report.write(&args.report)?;
     }
     if selected.waiting {

@@ -212,6 +212,8 @@ pub(crate) struct Report {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) idle: Option<idle::Figures>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) idle_against: Option<idle::Figures>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) waiting: Option<waiting::Figures>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) erasure: Option<erasure::Figures>,
@@ -228,6 +230,7 @@ impl Report {
             growth: None,
             connections: None,
             idle: None,
+            idle_against: None,
             waiting: None,
             erasure: None,
         }
@@ -329,10 +332,11 @@ impl Report {
                 )?;
             }
         }
-        if let Some(idle) = &self.idle {
+        for (what, idle) in [("idle", &self.idle), ("the other build, idle", &self.idle_against)] {
+            let Some(idle) = idle else { continue };
             let percent = |(name, cores): (&String, &f64)| format!("{name} {:.2}", cores * 100.0);
             let processes: Vec<String> = idle.cores.iter().map(percent).collect();
-            writeln!(f, "idle for {} s, in % of a core: {}", idle.seconds, processes.join(", "))?;
+            writeln!(f, "{what} for {} s, in % of a core: {}", idle.seconds, processes.join(", "))?;
         }
         if let Some(failover) = &self.failover {
             writeln!(
