@@ -1,78 +1,64 @@
-# One command each. `make help` lists them.
-#
-#   make run                      a local cluster until Ctrl-C; ARGS="--detach", ARGS="--destination HOST:PORT",
-#                                 ARGS="--help" shows all
-#   make kill NAME=relay-node-1   SIGKILL one process      make start NAME=relay-node-1   start it again
-#   make stop                     stop all of it; with NAME=relay-node-1 one process, in order
-#   make status                   say what runs            make console                   a new link to the console
+# First steps
+#   make run                      start a cluster on this machine, until Ctrl-C; ARGS=--help shows the options
 #   make send                     send a test message through it
-#   make test                     the quick tier, which needs no root; TESTS="--test cluster failover" runs some tests of
-#                                 either tier instead, TESTS="-p relay-node --lib WORD" unit tests of one crate
-#   make test-full                both tiers, as root; KUBERNETES=0 leaves out test-k8s; with TESTS, it installs what any
-#                                 test needs; `make test-rest` is the same without the quick tier
-#   make check                    formatting, lints, links and unit tests
-#   make test-browser             the console and the pick-up pages in headless Chromium, which test-full includes;
-#                                 TESTS=WORD runs a part of it, SCREENSHOTS=FOLDER saves a picture of every page
-#   make test-clients             boto3, Django's mail backends and nodemailer against the HTTP API and webhooks, which
-#                                 test-full includes; TESTS=WORD runs a part of it
-#   make test-postfix             sites in real Postfix and, imported, in Sealane, with Dovecot, milters and slapd; as root;
-#                                 TESTS=WORD runs a part of it; test-full includes one site
-#   make test-otelcol             export to a real OpenTelemetry Collector, which is built once with Go; not part of the gate
-#   make test-years               let three machines live for eleven years on a stepped clock; needs root
-#   make test-upgrade             upgrade a cluster from cluster version 18, which is built once, and roll it back; FROM=17
-#                                 or 8 starts from that version, OLD=FOLDER from built programs; not part of the gate
-#   make test-k8s                 the chart and the operator on a real API server, installed by micromamba or built with Go;
-#                                 TESTS=NAME runs a part of it, SEALANE_UPDATE=1 writes the expected objects anew
-#   make e2e-k8s                  the Kubernetes manual on three real nodes of its own, from `make image` to a restore, with
-#                                 failures under mail; as root; BINARIES=target/debug takes built programs, IMAGE=NAME:TAG
-#                                 an image of the Docker engine, KEEP=1 keeps a failed cluster; not part of the gate
-#   make bench                    measure the whole system; CASES="base 64k" runs some, PEER=postfix runs
-#                                 Postfix on the same work and prints the ratio, ARGS=--list names the cases,
-#                                 ARGS=--profile draws flame graphs, ARGS=--markdown prints the table of the manual,
-#                                 ARGS="--against FOLDER" compares with another build, ARGS="--percent 20" is shorter,
-#                                 CASES=scale-out needs root, ENCRYPTION=0 leaves the volumes unencrypted
-#   make cost                     count the work for one message, in five minutes and without a release build: bytes hashed,
-#                                 encrypted and copied, allocations, calls and instructions; CASES="1m mx" counts some,
-#                                 ARGS="--against FOLDER" another build
-#   make soak                     ten million messages through release builds, with a fault every minute, as root;
-#                                 MESSAGES=1000000 is shorter
-#   make sim SEEDS=200            simulate clusters under faults, then kill each node in turn; every seed runs twice;
-#                                 SEED=7 replays one with its events
-#   make chaos                    faults on real processes under load, as root; MINUTES=10, SEED=n, BACKLOG=20000
-#                                 messages that wait meanwhile; PLAN=mixed, powerloss, damage, space, certified, or
-#                                 api: clients that retry by HTTPS, with webhooks, events and statements;
-#                                 ROUNDS=20 power losses of each kind; REPLICAS=5 copies in the mixed plan; LIE=1: disks
-#                                 lie about syncs, mail is lost, and the run has to fail; ARGS="--only NAME" for one
-#                                 fault, damage or case of its PLAN
-#                                 ENCRYPTION=0 leaves the volumes unencrypted
-#   make fuzz                     coverage-guided fuzzers, MINUTES=10 each; FUZZERS="content reencode" runs some of
-#                                 smtp, header, content, reencode and records
-#   make promises                 generated policies and mail through acceptance and preparation; SEEDS=0..200000
-#   make mutants                  break the product on purpose, one rule at a time, and show which test notices;
-#                                 ARGS="--only M1,M14" tries some, ARGS=--quick what unit tests catch
-#   make product                  what is installed: control-plane, relay-node and sealane in target/release
-#   make deb                      the same as a Debian package, and the package sealane-sendmail
-#   make test-deb                 install those packages on bare Debians, relay mail, grow to three machines, and
-#                                 switch a satellite from Postfix, as root; not part of the gate
-#   make test-recipes             follow the manual's recipes with those packages on bare Debians, as root; TESTS=WORD runs
-#                                 some; not part of the gate
-#   make image                    the container image as an OCI archive, and the kubectl plugin, in target/image; needs
-#                                 no Docker engine
-#   make test-container           that image as one site and with compose.yaml, under Debian's Docker engine; as root
-#   make dist                     a release in target/dist, from one build: package, image, chart, archive of the
-#                                 programs, manual, SBOM and checksums
-#   make test-archive             a first mail from that archive, by an ordinary user of a minimal Debian; as root
-#   make test-processors          the programs on older x86-64 processors, under qemu-user
-#   make test-bare-debian         both tiers on a Debian that has only what the README names; as root; ARGS=--quick
-#   make qualify                  all that a release must pass, with both tiers; as root; skips the parts that have passed
-#                                 on this code; PARTS="sim chaos" selects, ARGS=--status only reports, ARGS=--again repeats
-#                                 BINARIES=FOLDER gives built programs to deb, image, dist, their tests, mutants and qualify;
-#                                 those of target/debug need ROCKSDB_COMPILE=1, as CONTRIBUTING.md shows
-#   make manual                   the manual as a searchable site in target/manual; not part of the gate
-#   make reference                generate docs/reference from the code; `make test` checks that it is current
-#   make test-manual              the links of all Markdown, the manual's contents, and the files and invariants that
-#                                 comments name; `make test` includes it
-#   make fmt | make lint          formatting | what the gate checks before the tests
+#   make console                  print a new link to its web console
+#   make test                     run the quick tier of the tests
+#   make deb                      build the Debian packages
+#   make image                    build the container image and the kubectl plugin, without a Docker engine
+#
+# The local cluster
+#   make run ARGS=--detach        leave it running
+#   make status                   say what runs
+#   make kill NAME=relay-node-1   kill one process
+#   make start NAME=relay-node-1  start it again
+#   make stop                     stop all of it, or with NAME one process
+#
+# Before a commit (CONTRIBUTING.md has the options of this group and the next ones)
+#   make fmt                      format the Rust code
+#   make lint                     check formatting and lints
+#   make check                    the same, with links and unit tests
+#   make test TESTS=WORD          run some tests; also TESTS="--test cluster failover", TESTS="-p relay-node --lib WORD"
+#   make test-full                run both tiers, as root; KUBERNETES=0 leaves out test-k8s
+#   make test-rest                the same without the quick tier
+#   make reference                generate docs/reference from the code
+#   make manual                   build the manual as a searchable site in target/manual
+#   make test-manual              check the links of all Markdown
+#
+# Tests with other software (TESTS=WORD runs a part)
+#   make test-browser             the console and the pick-up pages in Chromium; SCREENSHOTS=FOLDER saves every page
+#   make test-clients             boto3, Django and nodemailer against the HTTP API and webhooks
+#   make test-postfix             sites in real Postfix and, imported, in Sealane, as root
+#   make test-otelcol             export to an OpenTelemetry Collector, which is built once with Go
+#   make test-k8s                 the chart and the operator on a real API server
+#   make e2e-k8s                  the Kubernetes manual on three real nodes, as root; KEEP=1 keeps a failed cluster,
+#                                 IMAGE=NAME:TAG takes an image of the Docker engine
+#
+# Faults and time
+#   make sim SEEDS=200            simulate clusters under faults; SEED=7 replays one with its events
+#   make chaos                    faults on real processes, as root; PLAN=mixed, powerloss, damage, space, certified or api;
+#                                 MINUTES=10, ROUNDS=20 power losses of each kind, SEED=n, BACKLOG=20000 waiting messages,
+#                                 REPLICAS=5, ENCRYPTION=0, LIE=1 for disks that ignore syncs, ARGS="--only FAULT"
+#   make soak                     millions of messages with a fault every minute, as root; MESSAGES=1000000 is shorter
+#   make fuzz                     run each fuzzer for MINUTES=10; FUZZERS selects of smtp, header, content, reencode, records
+#   make promises                 generated policies and mail; SEEDS=0..200000
+#   make mutants                  break one rule at a time, and show which test notices; ARGS="--only M1,M14", ARGS=--quick
+#   make test-years               three machines live for eleven years on a stepped clock, as root
+#   make test-upgrade             upgrade from cluster version 18 and roll back; FROM=17 or 8, OLD=FOLDER for built programs
+#
+# Speed (tests/bench/README.md has the options)
+#   make bench                    measure the whole system; CASES="base 64k" runs some, PEER=postfix compares
+#   make cost                     count the work for one message, without a release build; CASES="1m mx" counts some
+#
+# Releases (BINARIES=FOLDER takes built programs)
+#   make product                  build control-plane, relay-node and sealane in target/release
+#   make dist                     make all files of a release in target/dist; KEY=FILE signs their checksums
+#   make qualify                  run all that a release must pass, as root; PARTS="sim chaos" selects, ARGS=--status reports
+#   make test-deb                 install the packages on bare Debians, and grow to three machines, as root
+#   make test-recipes             follow the manual's recipes with those packages, as root
+#   make test-container           run the image as one site and with compose.yaml, as root
+#   make test-archive             send a first mail from the archive, on a minimal Debian, as root
+#   make test-processors          run the programs on older x86-64 processors, under qemu-user
+#   make test-bare-debian         run both tiers on a Debian with only what the README names, as root; ARGS=--quick
 
 SHELL := /bin/bash
 .SHELLFLAGS := -eu -o pipefail -c
@@ -309,8 +295,10 @@ deb: packages-dist
 	@.ci/deb-sendmail "$(TARGET)/release/package"
 
 dist: packages-dist test-manual
+	$(if $(KEY),@.ci/sign >/dev/null)
 	$(call release-of,$(LOCAL) --bin operator --bin sealane-probe)
 	@.ci/dist "$(PACKED)" "$(TARGET)"
+	$(if $(KEY),@.ci/sign "$(KEY)" "$(TARGET)/dist")
 
 # The bare Debians of these targets are made once, and stay in ~/.cache/sealane/debian.
 test-deb: packages-dist
