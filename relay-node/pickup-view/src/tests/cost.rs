@@ -5,7 +5,7 @@ use crate::{
 };
 use Omission::*;
 
-/// The working memory that docs/pickup.md states.
+/// The working memory that docs/reference/certified-details.md states.
 const MAX_MEMORY_BYTES: u64 = 64 << 20;
 
 /// Repeats a pattern, with a new number for each `#`.

@@ -1,6 +1,6 @@
 //! Compares our DANE verdicts with those of Postfix and GnuTLS, for the same hosts and TLSA
-//! records. docs/policy.md lists the differences, which follow from RFC 7672 sections 3.1.2 and
-//! 3.1.3, and RFC 7671 section 9.
+//! records. Where GnuTLS differs, ours follow from RFC 7672 sections 3.1.2 and 3.1.3, and RFC 7671
+//! section 9.
 use super::{
     BOB,
     bench::{Setup, lease},
