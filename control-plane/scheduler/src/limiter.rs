@@ -83,7 +83,9 @@ impl Limiter {
 
     /// Returns how many more leases mail of `class` may get.
     pub(crate) fn room(&self, class: Class, limit: Limit, now_ms: u64) -> u32 {
-        let max_leases = if self.answers { limit.leases } else { limit.leases.min(limit.first) };
+        // An earlier leader's leases may never have reached a relay, so they leave room for one of our own.
+        let first = if self.last_worker.is_some() { limit.first } else { limit.first.max(self.in_flight + 1) };
+        let max_leases = if self.answers { limit.leases } else { limit.leases.min(first) };
         let allowed = self.backoff.allows(max_leases, now_ms);
         if self.refuses() {
             // The probe is one message of any class. It does not wait for older attempts, because one

@@ -19,6 +19,21 @@ fn a_destination_that_never_answered_holds_few_leases() {
 }
 
 #[test]
+fn the_leases_of_an_earlier_leader_do_not_keep_a_destination_from_answering() {
+    let limits = |_: &str| Limit { leases: 8, first: 2, rated: false };
+    let mut s = with_relay(100);
+    for n in 1..=3 {
+        s.leased(id(n), "a", 7, 60_000);
+    }
+    for n in 4..=20 {
+        s.upsert(item(n, "a", 0));
+    }
+    assert_eq!(taken(s.next(1, 100, &limits)), [4]);
+    s.outcome("a", Outcome::Answered, 2, 0, &limits);
+    assert_eq!(taken(s.next(2, 100, &limits)).len(), 4);
+}
+
+#[test]
 fn a_removed_lease_frees_its_destination() {
     let mut s = with_relay(100);
     s.upsert(item(1, "a", 0));
