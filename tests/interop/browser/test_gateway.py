@@ -126,7 +126,9 @@ def test_a_learnt_certificate_is_blocked_and_forgotten_and_never_that_of_a_colle
     clinic.cluster.sealane("keys", "remove", joe)
     clinic.receive(joe, ca.sign(ENTITY, "joe"))
     assert clinic.states(joe) == ["blocked"] and not ca.decrypt(clinic.write(joe), "joe")
-    clinic.cluster.sealane("message", "forget", "--address", joe)
+    forget = ["message", "forget", "--address", joe]
+    warnings = [clinic.cluster.sealane(*forget, *options).stderr for options in (["--dry-run"], [], [])]
+    assert ["unencrypted" in warning for warning in warnings] == [True, True, False]
     assert clinic.states(joe) == []
 
 

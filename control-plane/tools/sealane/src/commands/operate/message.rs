@@ -40,7 +40,7 @@ pub(crate) enum MessageCommand {
     /// This cannot be undone, and no proof can be made afterwards for mail from or to the address.
     /// The other recipients of a message that it received keep their records and proofs. Its events,
     /// certified records and pick-up links go too, and it leaves all suppression lists, so that it
-    /// gets mail again.
+    /// gets mail again. Its learnt certificate is deleted, so that this mail may be unencrypted.
     /// The audit trail says who removed how many records, but does not name the address. Queued
     /// mail, the hashes in the trace log, backups and log files are not changed.
     Forget(forget::ForgetArgs),

@@ -1,6 +1,7 @@
 //! `sealane message forget`: removes the records of one address.
 use crate::{
     Connection, Output,
+    commands::receive_and_send::policy::apply::warn,
     connect::{call_error, missing_shards, report_gaps, with_missing_shards},
     output::print,
 };
@@ -17,6 +18,10 @@ const NEEDS_UPGRADE: &str = "A control-plane node runs an older version, so reco
     for their other recipients. The address may remain in pick-up links, in the records of \
     certified delivery, in `tls refused` and in texts about other people's mail. Run this again \
     when all nodes are upgraded.";
+/// What follows if the cluster no longer knows that the address has had a key.
+const ENDS_ENCRYPTION: &str = "forgetting this address also removes its learnt certificate, any block of it, and the \
+    record that it has had a key. Mail to it may then leave unencrypted, even under neverDowngrade, unless the \
+    policy requires encryption";
 
 #[derive(Args, Debug)]
 pub(crate) struct ForgetArgs {
@@ -34,6 +39,7 @@ pub(crate) struct ForgetArgs {
 pub(super) async fn run(args: ForgetArgs, connection: &Connection, output: Output) -> anyhow::Result<()> {
     let request = v1::ForgetAddressRequest { address: args.address, reason: args.reason, dry_run: args.dry_run };
     let cluster = connection.cluster().await?;
+    let has_no_key = cluster.learnt_keys(&request.address).await.is_ok_and(|keys| keys.is_empty());
     let done = cluster.forget_address(&request).await.map_err(call_error)?;
     report_gaps(done.gaps.as_ref());
     let missing = missing_shards(done.gaps.as_ref());
@@ -47,6 +53,7 @@ pub(super) async fn run(args: ForgetArgs, connection: &Connection, output: Outpu
     });
     let value = with_missing_shards(value, done.gaps.as_ref());
     print(output, &value, || text(&done, request.dry_run));
+    warn((!has_no_key).then_some(ENDS_ENCRYPTION));
     ensure!(missing.is_empty(), "the missing shards may still have records: run this again when they have a leader");
     Ok(())
 }
