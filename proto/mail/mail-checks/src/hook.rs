@@ -254,11 +254,12 @@ impl Hook {
         self.settings.protocol != Protocol::Json || self.settings.sent != Sent::Envelope
     }
 
-    /// Whether a message that cannot be kept in memory must be refused, whatever `fails_open` says.
-    /// Otherwise a sender could get past a virus scanner, or keep a forged field, by sending a large
-    /// message or sending it slowly.
+    /// Whether a message that cannot be kept in memory must be refused, or deferred if memory is only short.
+    /// For a milter or a hook that edits, that holds whatever `fails_open` says. Otherwise a sender could get past
+    /// a virus scanner, or keep a forged field, by sending a large message or sending it slowly.
     pub fn needs_every_message(&self) -> bool {
-        self.settings.protocol == Protocol::Milter || self.settings.edits
+        let Settings { protocol, edits, fails_open, .. } = self.settings;
+        protocol == Protocol::Milter || edits || (self.needs_content() && !fails_open)
     }
 
     /// Whether it uses [`Mail::client_name`], which costs DNS look-ups.

@@ -199,10 +199,11 @@ async fn a_dead_milter_defers_mail_unless_it_is_set_to_accept() {
 }
 
 #[tokio::test]
-async fn neither_size_nor_lack_of_memory_gets_a_message_past_a_milter_or_an_editing_hook() {
+async fn neither_size_nor_lack_of_memory_gets_a_message_past_a_hook_that_needs_every_one() {
     let message = |bytes| format!("{MESSAGE}{}", lines(bytes));
     let rspamd = http_hook("rspamd", json!({ "action": "reject" })).await;
-    for hook in [milter(&[b"r"]).await, rspamd.clone()] {
+    let deferring = with(with(rspamd.clone(), "edit", false.into()), "onFailure", "tempfail".into());
+    for hook in [milter(&[b"r"]).await, rspamd.clone(), deferring] {
         let fixture = fixture(hook, Vec::new()).await;
         let too_large = written(&fixture, mx_client(), &message(3 << 20)).await;
         assert_eq!(finish(too_large).await, 552);
