@@ -182,6 +182,19 @@ async fn a_bulk_command_reaches_mail_in_delivery_unless_that_succeeds() -> Resul
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_deletion_by_id_says_that_an_attempt_is_in_progress() -> Result<()> {
+    let cluster = Cluster::builder().control_planes(1).relays(1).delays("[1h]").start().await?;
+    answer(&cluster, "you", Action::Delay(TIMEOUT));
+    send(&cluster, &["you@remote.example"]).await?;
+    queue_is(&cluster, &["you@remote.example leased"]).await?;
+    let list = changed(&cluster, "list").await?;
+    let id = list["messages"][0]["id"].as_str().context("id")?;
+    let reply = changed(&cluster, &format!("delete {id} --yes")).await?;
+    ensure!(reply["changed"][0] == id && reply["inAttempt"][0] == id, "{reply}");
+    cluster.pass()
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_rebuilt_cluster_keeps_the_old_backups_and_releases_only_what_its_restore_held() -> Result<()> {
     const NODE: &str = "control-plane-1";
     let mut cluster = Cluster::builder().control_planes(1).relays(1).delays("[1h]").start().await?;

@@ -74,6 +74,8 @@ impl AdminRpc {
                 // A caller with limits may be the sender of the message.
                 hold.ends_quarantine = r.ends_quarantine && !view.scope.is_limited();
             }
+            let is_deleted_at_once = r.action() == Action::Delete && !r.after_attempt;
+            let leased = if is_deleted_at_once { self.leased(group, &ids, target)? } else { Vec::new() };
             let counted: v1::Counted = self.proposer.ask_or(group, op, refusal::failed_precondition).await?;
             // Each message that changed, with the epoch of a lease for whose end the change waits.
             let changed: BTreeMap<MessageId, u64> =
@@ -86,6 +88,7 @@ impl AdminRpc {
             if matches!(r.action(), Action::Release | Action::Retry) {
                 reply.braked.extend(self.still_braked(group, changed.keys())?);
             }
+            reply.in_attempt.extend(leased.iter().filter(|id| changed.contains_key(id)).map(MessageId::to_string));
             for id in ids {
                 if changed.get(&id).is_some_and(|epoch| *epoch != 0) {
                     reply.after_attempt.push(id.to_string());
@@ -95,6 +98,21 @@ impl AdminRpc {
             }
         }
         Ok(reply)
+    }
+
+    /// Returns those of `ids` that a relay is delivering to a recipient of `target`, as far as this node has them.
+    fn leased(&self, group: GroupId, ids: &[MessageId], target: Target<'_>) -> Result<Vec<MessageId>, Status> {
+        let Some(group) = self.groups.group(group) else {
+            return Ok(Vec::new());
+        };
+        let mut leased = Vec::new();
+        for &id in ids {
+            let message = group.read(|tables| queries::message(tables, id))?;
+            if message.is_some_and(|m| target.recipients(&m).iter().any(|(_, state)| *state == State::Leased)) {
+                leased.push(id);
+            }
+        }
+        Ok(leased)
     }
 
     /// Returns those of `ids` that a brake holds, as far as this node has them.

@@ -38,6 +38,7 @@ pub async fn apply(
         done.accepted.extend(reply.accepted);
         done.opened.extend(reply.opened);
         done.after_attempt.extend(reply.after_attempt);
+        done.in_attempt.extend(reply.in_attempt);
         done.braked.extend(reply.braked);
     }
     Ok(done)

@@ -185,6 +185,8 @@ pub(super) struct Progress {
     pub(super) changed: BTreeSet<String>,
     /// Those of `changed` in which the change waits for an attempt to end.
     pub(super) after_attempt: BTreeSet<String>,
+    /// Those of `changed` that were deleted during an attempt.
+    pub(super) in_attempt: BTreeSet<String>,
     /// Those of `changed` that a brake still holds.
     pub(super) braked: BTreeSet<String>,
     pub(super) delivering: BTreeSet<String>,
@@ -257,6 +259,7 @@ impl Progress {
             let reply = Box::pin(visit.cluster.change(change, &batch)).await?;
             self.changed.extend(reply.changed);
             self.after_attempt.extend(reply.after_attempt);
+            self.in_attempt.extend(reply.in_attempt);
             self.braked.extend(reply.braked);
             self.delivering.extend(reply.delivering);
             self.accepted.extend(reply.accepted);
@@ -284,6 +287,10 @@ impl Progress {
             let count = counted(later, "message");
             text += &format!(" {count} in delivery will be {outcome} unless that attempt succeeds.");
         }
+        if !self.in_attempt.is_empty() {
+            let count = counted(self.in_attempt.len(), "message");
+            text += &format!(" An attempt that was in progress may still deliver {count}.");
+        }
         if !self.opened.is_empty() {
             let count = counted(self.opened.len(), "message");
             text += &format!(" {count} had already been opened on the pick-up page.");
@@ -301,7 +308,8 @@ impl Progress {
             let count = counted(rest, "message");
             text += &format!(" {count} not changed: gone, out of reach, or in another state.");
         }
-        match later + delivering + rest + self.braked.len() + self.opened.len() + self.accepted.len() {
+        let noted = [&self.in_attempt, &self.braked, &self.opened, &self.accepted].map(BTreeSet::len);
+        match later + delivering + rest + noted.iter().sum::<usize>() {
             0 => (Tone::Good, text),
             _ => (Tone::Warning, text),
         }

@@ -89,7 +89,7 @@ impl Change {
         let value = json!({
             "changed": done.changed, "missing": done.missing, "delivering": done.delivering, "destinations": held,
             "notWithdrawn": done.not_withdrawn, "accepted": done.accepted, "opened": done.opened,
-            "afterAttempt": done.after_attempt, "braked": done.braked,
+            "afterAttempt": done.after_attempt, "inAttempt": done.in_attempt, "braked": done.braked,
         });
         let value = with_missing_shards(value, Some(&selection.gaps));
         let leaves_brakes = all && self.action == Action::Release && brakes::is_any_on(&cluster).await;
@@ -161,11 +161,12 @@ impl Change {
             )],
             _ => Vec::new(),
         };
-        let later = BTreeSet::from_iter(done.after_attempt.iter().chain(&done.braked));
+        let later = BTreeSet::from_iter(done.after_attempt.iter().chain(&done.in_attempt).chain(&done.braked));
         let now = done.changed.iter().filter(|id| !later.contains(id));
         lines.extend(now.map(|id| format!("{id}  {verb}")));
         let pending = format!("is being delivered, and will be {verb} unless that attempt succeeds");
         lines.extend(each(&done.after_attempt, &pending));
+        lines.extend(each(&done.in_attempt, "deleted, but an attempt was in progress and may still deliver it"));
         let others = if self.action == Action::Release { ", and now by nothing else" } else { "" };
         lines.extend(each(&done.braked, &format!("stays held by the brake of its login{others}")));
         let missing = if self.action == Action::Extend {
