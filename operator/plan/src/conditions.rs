@@ -273,9 +273,11 @@ fn certificates(v: &ClusterView<'_>) -> DesiredCondition {
     if let Some((reason, why)) = public(v) {
         return is(false, reason, why);
     }
+    let fine =
+        "the cluster's certificates exist, and none expires soon. Additional ones and those of ACME are not checked";
     match &v.certs.state {
         CertState::Rotating(why) => is(true, reason::ROTATING, why.clone()),
-        _ => is(true, reason::READY, "all certificates exist, and none expires soon".to_owned()),
+        _ => is(true, reason::READY, fine.to_owned()),
     }
 }
 
