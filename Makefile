@@ -51,13 +51,15 @@
 #
 # Releases (BINARIES=FOLDER takes built programs)
 #   make product                  build control-plane, relay-node and sealane in target/release
-#   make dist                     make all files of a release in target/dist; KEY=FILE signs their checksums
+#   make dist                     make all files of a release in target/dist; KEY=FILE signs their checksums,
+#                                 and ARM64=1 adds those for arm64, or ARM64=FOLDER from built programs
 #   make qualify                  run all that a release must pass, as root; PARTS="sim chaos" selects, ARGS=--status reports
 #   make test-deb                 install the packages on bare Debians, and grow to three machines, as root
 #   make test-recipes             follow the manual's recipes with those packages, as root
 #   make test-container           run the image as one site and with compose.yaml, as root
 #   make test-archive             send a first mail from the archive, on a minimal Debian, as root
 #   make test-processors          run the programs on older x86-64 processors, under qemu-user
+#   make test-arm64               run those for arm64 under qemu-user, also on the data that x86-64 has written
 #   make test-bare-debian         run both tiers on a Debian with only what the README names, as root; ARGS=--quick
 
 SHELL := /bin/bash
@@ -294,10 +296,14 @@ deb: packages-dist
 	@.ci/deb "$(PACKED)" "$(TARGET)/release/package"
 	@.ci/deb-sendmail "$(TARGET)/release/package"
 
+SHIPPED := $(LOCAL) --bin operator --bin sealane-probe
+ARM64_PACKED = $(if $(filter 1,$(ARM64)),$(TARGET)/aarch64-unknown-linux-gnu/release,$(filter-out 0,$(ARM64)))
+
 dist: packages-dist test-manual
 	$(if $(KEY),@.ci/sign >/dev/null)
-	$(call release-of,$(LOCAL) --bin operator --bin sealane-probe)
-	@.ci/dist "$(PACKED)" "$(TARGET)"
+	$(call release-of,$(SHIPPED))
+	$(if $(filter 1,$(ARM64)),.ci/arm64 $(RELEASE) $(SHIPPED))
+	@.ci/dist "$(PACKED)" "$(TARGET)" "$(ARM64_PACKED)"
 	$(if $(KEY),@.ci/sign "$(KEY)" "$(TARGET)/dist")
 
 # The bare Debians of these targets are made once, and stay in ~/.cache/sealane/debian.
@@ -321,6 +327,11 @@ test-processors: packages-run
 	@tests/scripts/install-packages qemu-user iproute2
 	$(call release-of,$(LOCAL))
 	@tests/scripts/offline tests/release/processors "$(PACKED)"
+
+.PHONY: test-arm64
+test-arm64: ARM64 ?= 1
+test-arm64: packages-test dist
+	@tests/scripts/offline tests/release/arm64 "$(TARGET)/dist"
 
 test-bare-debian: packages-quick
 	$(if $(findstring --quick,$(ARGS)),tests/scripts/quick build,$(BUILD) --bins --tests)
