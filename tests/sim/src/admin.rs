@@ -101,7 +101,7 @@ async fn advance_turnover(n: usize, identity: &Identity, turnover: &Turnover) ->
     };
     let (action, node) = match (joins.state.as_str(), leaves.state.as_str()) {
         ("spare", _) => (change_node_request::Action::Add, joins),
-        ("active", "active") => (change_node_request::Action::Remove, leaves),
+        ("active", "active" | "spare") => (change_node_request::Action::Remove, leaves),
         states => return Ok(states == ("active", "removed")),
     };
     crate::note!("the operator asks to {action:?} {}", node.name);
