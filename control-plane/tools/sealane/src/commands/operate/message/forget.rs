@@ -19,7 +19,7 @@ const NEEDS_UPGRADE: &str = "A control-plane node runs an older version, so reco
     certified delivery, in `tls refused` and in texts about other people's mail. Run this again \
     when all nodes are upgraded.";
 /// What follows if the cluster no longer knows that the address has had a key.
-const ENDS_ENCRYPTION: &str = "forgetting this address also removes its learnt certificate, any block of it, and the \
+const ENDS_ENCRYPTION: &str = "forgetting this address also removes any learnt certificate or block of one, and any \
     record that it has had a key. Mail to it may then leave unencrypted, even under neverDowngrade, unless the \
     policy requires encryption";
 
