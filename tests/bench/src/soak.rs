@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use sealane_tests::cluster::{Cluster, encryption_wanted};
 use sealane_tests::load::ListenerKind;
-use sealane_tests::policy;
+use sealane_tests::{clocks, policy};
 use tokio::time::sleep;
 
 use self::faults::Fault;
@@ -32,6 +32,11 @@ const DEFER_ONE_IN: usize = 100;
 const DELAYS: &str = "[10s]";
 /// The deliveries whose results one fault can lose. A client may also repeat the message of each connection.
 const DELIVERIES_AT_STAKE: usize = 200;
+/// The step of all wall clocks in each round. The cluster remembers each message id for an hour, which no setting
+/// shortens, and these records too must expire in the first third.
+const CLOCK_STEP_SECONDS: u32 = 9 * 60;
+/// Fewer than a slow machine accepts in the five rounds of the history, so that its size does not follow the rate.
+const HISTORY_MESSAGES: usize = 250_000;
 /// Longer than the lease of a relay that was killed.
 const STALL_TIMEOUT: Duration = Duration::from_secs(180);
 
@@ -76,9 +81,12 @@ pub(crate) fn run(messages: usize, interval: Duration, path: &Path) -> Result<()
 /// Starts a cluster without a policy, whose records and deleted data last for only a few intervals.
 async fn start(interval: Duration) -> Result<Cluster> {
     let seconds = interval.as_secs();
-    let lines = format!("history: {{ keep: {}s }}\neraseWithin: {}s\n", 5 * seconds, 4 * seconds);
+    let keep = 5 * (seconds + u64::from(CLOCK_STEP_SECONDS));
+    // Erasure goes by the monotonic clock.
+    let lines = format!("history: {{ keep: {keep}s, messages: {HISTORY_MESSAGES} }}\neraseWithin: {}s\n", 4 * seconds);
     let builder = Cluster::builder().default_shards().namespaces().bare().settings(|s| {
         s.encryption = encryption_wanted();
+        s.clocks = true;
         "60s".clone_into(&mut s.lease);
         s.control_lines = faults::NODES.iter().map(|&name| (name.to_owned(), lines.clone())).collect();
     });
@@ -96,7 +104,12 @@ async fn inject(
     sleep(interval).await;
     ensure!(times.duplicates() == 0, "INV-9: mail was delivered twice before the first fault");
     let mut rounds: Vec<Round> = Vec::new();
+    let mut clock_offset = 0;
     while !has_load_ended() {
+        clock_offset += i64::from(CLOCK_STEP_SECONDS);
+        for name in cluster.layout.names() {
+            clocks::set(&cluster.layout.clock(&name), clock_offset)?;
+        }
         let (struck, accepted_before) = (Instant::now(), times.accepted_count());
         let fault = Fault::next(&rounds, accepted_before, times.messages());
         fault.inject(cluster, rounds.len(), interval / 6).await.with_context(|| format!("{fault:?}"))?;

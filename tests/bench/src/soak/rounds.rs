@@ -104,7 +104,9 @@ fn trends(rounds: &[Round]) -> Vec<Trend> {
         trend("disk space of a node, MiB", false, |round| Some(round.resources.disk_mib)),
         trend("open files", false, |round| Some(round.resources.open_files as f64)),
         trend("accepted/s", true, |round| Some(round.accepted_per_second)),
-        trend("pause after a kill, s", false, |round| (round.fault == Fault::KillNode).then_some(round.pause_seconds)),
+        trend("pause after a kill, s", false, |round| {
+            matches!(round.fault, Fault::KillNode | Fault::Replace).then_some(round.pause_seconds)
+        }),
     ]
 }
 
