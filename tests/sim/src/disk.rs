@@ -314,9 +314,12 @@ impl Disk {
         v.synced + v.wal.len() as u64
     }
 
-    /// Records that the latency of a sync has elapsed. The sync covers the batches before `mark`.
-    pub(crate) fn reached(&self, mark: u64) {
+    /// Runs a sync whose latency has elapsed, and which covers only the batches before `mark`. It may find nothing
+    /// left to do, and the mark must not limit a later one then.
+    pub(crate) fn sync_up_to(&self, mark: u64, sync: impl FnOnce()) {
         self.lock().mark = Some(mark);
+        sync();
+        self.lock().mark = None;
     }
 
     /// How long the next sync takes.

@@ -151,8 +151,7 @@ async fn sync(mut pump: Pump, disk: Disk, woken: Arc<Notify>) {
                 let mark = disk.mark();
                 let latency = disk.latency();
                 tokio::time::sleep(latency.max(Duration::from_micros(1))).await;
-                disk.reached(mark);
-                pump.sync();
+                disk.sync_up_to(mark, || pump.sync());
             }
             PumpAction::Closed => return,
         }
