@@ -95,14 +95,17 @@ impl ProcessId {
     /// Takes the identity of the process that has `pid` now.
     #[must_use]
     pub fn of(pid: u32) -> Option<Self> {
-        let (_, started) = stat(pid)?;
-        Some(Self { pid, started })
+        Some(Self { pid, started: stat(pid)?.started })
     }
 
-    /// Whether this very process still runs (a zombie does not).
+    /// Whether this very process still has a thread, and with it its ports and locks.
+    ///
+    /// A process is shown as a zombie as soon as its first thread has ended, which may be well before the others.
     #[must_use]
     pub fn is_alive(self) -> bool {
-        stat(self.pid).is_some_and(|(state, started)| started == self.started && state != 'Z' && state != 'X')
+        stat(self.pid)
+            .filter(|stat| stat.started == self.started)
+            .is_some_and(|stat| !matches!(stat.state, 'Z' | 'X') || stat.threads > 1)
     }
 
     /// Sends a signal if the process still runs.
@@ -133,20 +136,27 @@ pub fn send(pid: u32, signal: Signal) {
     }
 }
 
-/// State letter and start time of a process.
-fn stat(pid: u32) -> Option<(char, u64)> {
+/// Fields 3, 20 and 22 of `/proc/PID/stat`.
+struct Stat {
+    state: char,
+    threads: u32,
+    started: u64,
+}
+
+fn stat(pid: u32) -> Option<Stat> {
     let text = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let after_name = text.rsplit_once(") ")?.1;
     let mut fields = after_name.split(' ');
     let state = fields.next()?.chars().next()?;
-    let started = fields.nth(18)?.parse().ok()?;
-    Some((state, started))
+    let threads = fields.nth(16)?.parse().ok()?;
+    let started = fields.nth(1)?.parse().ok()?;
+    Some(Stat { state, threads, started })
 }
 
 /// Returns whether a process is suspended by SIGSTOP.
 #[must_use]
 pub fn is_stopped(pid: u32) -> bool {
-    stat(pid).is_some_and(|(state, _)| state == 'T')
+    stat(pid).is_some_and(|stat| stat.state == 'T')
 }
 
 /// Returns whether a process has installed a handler for `signal`.
@@ -220,5 +230,32 @@ impl Running {
 impl Drop for Running {
     fn drop(&mut self) {
         self.kill_and_reap();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Its first thread ends at once, and the second one with the standard input.
+    const TWO_THREADS: &str = "import ctypes, os, threading
+threading.Thread(target=lambda: (os.read(0, 1), os._exit(0))).start()
+ctypes.CDLL(None).pthread_exit(None)";
+
+    #[test]
+    fn a_process_is_alive_until_its_last_thread_has_ended() {
+        let limit = Duration::from_secs(30);
+        let mut child = Command::new("python3").args(["-c", TWO_THREADS]).stdin(Stdio::piped()).spawn().unwrap();
+        let id = ProcessId::of(child.id()).unwrap();
+        let deadline = Instant::now() + limit;
+        while stat(id.pid).unwrap().state != 'Z' {
+            assert!(Instant::now() < deadline, "the first thread still runs");
+            std::thread::yield_now();
+        }
+        assert!(id.is_alive());
+
+        drop(child.stdin.take());
+        assert!(id.wait_gone(limit), "a zombie counts as alive");
+        assert!(child.wait().unwrap().success());
     }
 }
