@@ -243,12 +243,12 @@ threading.Thread(target=lambda: (os.read(0, 1), os._exit(0))).start()
 ctypes.CDLL(None).pthread_exit(None)";
 
     #[test]
-    fn a_process_is_alive_until_its_last_thread_has_ended() {
+    fn a_process_is_alive_until_its_last_thread_has_ended() -> Result<()> {
         let limit = Duration::from_secs(30);
-        let mut child = Command::new("python3").args(["-c", TWO_THREADS]).stdin(Stdio::piped()).spawn().unwrap();
-        let id = ProcessId::of(child.id()).unwrap();
+        let mut child = Command::new("python3").args(["-c", TWO_THREADS]).stdin(Stdio::piped()).spawn()?;
+        let id = ProcessId::of(child.id()).context("no process")?;
         let deadline = Instant::now() + limit;
-        while stat(id.pid).unwrap().state != 'Z' {
+        while stat(id.pid).context("no process")?.state != 'Z' {
             assert!(Instant::now() < deadline, "the first thread still runs");
             std::thread::yield_now();
         }
@@ -256,6 +256,7 @@ ctypes.CDLL(None).pthread_exit(None)";
 
         drop(child.stdin.take());
         assert!(id.wait_gone(limit), "a zombie counts as alive");
-        assert!(child.wait().unwrap().success());
+        assert!(child.wait()?.success());
+        Ok(())
     }
 }
