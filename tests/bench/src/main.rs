@@ -76,9 +76,10 @@ struct Args {
     soak: Option<usize>,
     /// Run a site of one machine with this many MiB of memory, instead of running cases. It needs root.
     #[arg(long, value_name = "MIB", conflicts_with_all = ["cases", "cost", "soak", "against", "peer", "smoke"])]
+    #[arg(value_parser = clap::value_parser!(u64).range(128..=1_048_576))]
     memory: Option<u64>,
-    /// With --soak: the seconds from one fault to the next.
-    #[arg(long, requires = "soak", default_value_t = 60, value_parser = clap::value_parser!(u64).range(6..))]
+    /// With --soak: the seconds from one fault to the next, at least 6.
+    #[arg(long, requires = "soak", default_value_t = 60, value_parser = clap::value_parser!(u64).range(6..=3600))]
     interval: u64,
     /// Send this percentage of the usual number of messages, in the cases of the main table.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u16).range(1..))]
@@ -110,7 +111,8 @@ struct Args {
     /// Print the report as the Markdown table of docs/performance.md.
     #[arg(long)]
     markdown: bool,
-    /// Path of the JSON report. The Markdown table is saved beside it, with the extension `md`.
+    /// Path of the JSON report. The Markdown table is saved beside it, with the extension `md`. --soak saves its
+    /// plot there instead, as `svg`, and --memory saves nothing.
     #[arg(long, default_value = "target/bench/report.json")]
     report: PathBuf,
     /// List the cases with their descriptions.

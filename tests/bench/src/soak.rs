@@ -11,7 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use sealane_tests::cluster::{Cluster, encryption_wanted};
 use sealane_tests::load::ListenerKind;
 use sealane_tests::{clocks, policy};
@@ -45,6 +45,8 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(180);
 /// # Errors
 /// When mail is lost or repeated too often, the cluster does not recover from a fault, or something grows.
 pub(crate) fn run(messages: usize, interval: Duration, path: &Path) -> Result<()> {
+    let folder = path.parent().context("folder of the report")?;
+    std::fs::create_dir_all(folder).with_context(|| format!("creating {}", folder.display()))?;
     let (main, sinks, loads) = (runtime("main", 1)?, runtime("sink", 1)?, runtime("load", 1)?);
     let mut cluster = main.block_on(start(interval))?;
     let times = Arc::new(Times::new(messages));
@@ -63,19 +65,30 @@ pub(crate) fn run(messages: usize, interval: Duration, path: &Path) -> Result<()
     times.begin();
     let load = loads.spawn(async move { load::run(&case, contents, targets, table).await });
 
-    let rounds = main.block_on(inject(&mut cluster, &times, interval, || load.is_finished()))?;
-    main.block_on(async {
+    let rounds = main.block_on(unless_interrupted(async {
+        let rounds = inject(&mut cluster, &times, interval, || load.is_finished()).await?;
         load.await??;
         until_delivered(&times, STALL_TIMEOUT).await.context("mail is lost")?;
-        cluster.drained(STALL_TIMEOUT).await
-    })?;
+        cluster.drained(STALL_TIMEOUT).await?;
+        Ok(rounds)
+    }))?;
     let report = Report::new(&times, rounds);
-    std::fs::create_dir_all(path.parent().context("folder of the report")?)?;
-    std::fs::write(path, serde_json::to_vec_pretty(&report)?)?;
-    std::fs::write(path.with_extension("svg"), plot::svg(&report.rounds))?;
-    println!("{report}\nJSON: {}", path.display());
+    println!("{report}");
+    let plot = path.with_extension("svg");
+    for (path, text) in [(path, serde_json::to_string_pretty(&report)?), (&plot, plot::svg(&report.rounds))] {
+        std::fs::write(path, text).with_context(|| format!("writing {}", path.display()))?;
+        println!("Saved {}", path.display());
+    }
     report.holds(duplicates_per_fault)?;
     cluster.pass()
+}
+
+/// Turns Ctrl-C into an error, so that the cluster is dropped, which removes its network namespaces.
+async fn unless_interrupted<T>(work: impl Future<Output = Result<T>>) -> Result<T> {
+    tokio::select! {
+        result = work => result,
+        _ = tokio::signal::ctrl_c() => bail!("interrupted"),
+    }
 }
 
 /// Starts a cluster without a policy, whose records and deleted data last for only a few intervals.
