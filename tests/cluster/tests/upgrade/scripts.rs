@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Result, ensure};
 use sealane_tests::cluster::Cluster;
 use sealane_tests::{ports, tools};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{Build, NODES, RELAYS, SavedEvidence};
 
@@ -22,6 +22,8 @@ const CORRECTED_IN_19: &[Correction] = &[
     ("backup", ".software = ", "It is the package version of the program that wrote the backup."),
     ("policy explain", ".tlsLifetime = ", "Mail for a served domain waits for its whole lifetime."),
     ("policy schema", ".tlsLifetime.description = ", "The description says so."),
+    ("policy schema", ".defaultDomain.description = ", "It says that a host without a dot is replaced too."),
+    ("policy schema", ".events.description = ", "It names the event `braked`."),
     ("import postfix", "If cron or PHP send mail", "The step describes `rewriteSenders`, which `setup` now writes."),
 ];
 
@@ -121,7 +123,7 @@ impl Outcome {
             Value::String(_) => "string",
             Value::Array(items) => {
                 for (n, item) in items.iter().enumerate() {
-                    let index = schema_choice(path, item).map_or(n.to_string(), str::to_owned);
+                    let index = unordered_name(path, item).map_or(n.to_string(), str::to_owned);
                     self.add(&format!("{path}[]"), &format!("{indexed}[{index}]"), item);
                 }
                 "array"
@@ -146,12 +148,13 @@ fn is_free_space(text: &str) -> bool {
     text.ends_with("B free") || text.contains("B above the reserve")
 }
 
-/// Returns the name of an `item` of the array at `path`, if that lists a JSON Schema's choices, whose order means
-/// nothing.
-fn schema_choice<'a>(path: &str, item: &'a Value) -> Option<&'a str> {
+/// Returns the name of an `item` of the array at `path`, if its position means nothing. That holds for a JSON Schema's
+/// choices, and for trace keys: each run retires one, and the retired ones are sorted by their random IDs.
+fn unordered_name<'a>(path: &str, item: &'a Value) -> Option<&'a str> {
     match path.rsplit('.').next()? {
         "enum" => item.as_str(),
         "oneOf" => item["properties"]["kind"]["const"].as_str(),
+        "keys" if item["kind"] == "trace" => item["id"].as_str(),
         _ => None,
     }
 }
@@ -288,6 +291,18 @@ fn a_field_may_be_added_but_no_steady_result_may_change() {
     let lost = |json| lost_results([&choices, &choices], &run(0, json)).len();
     assert_eq!(lost(r#"{"enum": ["a", "new", "b"]}"#), 0);
     assert_eq!(lost(r#"{"enum": ["a", "new"]}"#), 1);
+}
+
+#[test]
+fn a_trace_key_is_found_by_its_id_and_not_by_its_position() {
+    let run = |ids: &[&str]| {
+        let keys: Vec<_> = ids.iter().map(|id| json!({ "kind": "trace", "id": id })).collect();
+        let printed = json!({ "keys": keys }).to_string();
+        Outcomes { all: vec![Outcome::new("keys list".into(), Some(0), printed.as_bytes())], old_version: 18 }
+    };
+    let old = [&run(&["c", "b"]), &run(&["a", "b", "c", "d"])];
+    assert!(lost_results(old, &run(&["b", "c", "a"])).is_empty());
+    assert!(!lost_results(old, &run(&["c", "a"])).is_empty());
 }
 
 #[test]
