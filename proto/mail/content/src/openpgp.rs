@@ -33,6 +33,7 @@ use crate::{
     armor::{self, MESSAGE, SIGNATURE},
     smime::Context,
 };
+use getrandom::{SysRng, rand_core::UnwrapErr};
 use packets::Packets;
 use pgp::{crypto::sym::SymmetricKeyAlgorithm, types::Tag};
 use verify::verify;
@@ -41,6 +42,11 @@ use verify::verify;
 const MAX_SIGNATURES: usize = 8;
 /// The end of a sentence that refuses a signing key.
 const ACCEPTED_KEYS: &str = "RSA with 2048 bits or more, Ed25519, P-256, P-384 or P-521 is needed";
+
+/// Returns the kernel's random number generator. It panics if the kernel has none.
+pub(crate) fn rng() -> UnwrapErr<SysRng> {
+    UnwrapErr(SysRng)
+}
 
 fn is_aes(cipher: SymmetricKeyAlgorithm) -> bool {
     use SymmetricKeyAlgorithm::{AES128, AES192, AES256};

@@ -5,6 +5,7 @@ use super::{
     large_chunks::LargeChunks,
     packets::{Packets, RawPacket},
     plaintext::Plaintext,
+    rng,
 };
 use crate::{MAX_MESSAGE_BYTES, NotDecrypted};
 use pgp::{
@@ -16,7 +17,6 @@ use pgp::{
     },
     types::{EskType, PkeskVersion, Seipdv1ReadMode, Tag},
 };
-use rand_core::OsRng;
 use std::io::Read;
 
 /// Private key operations for one message. A packet that hides its recipient costs one, too.
@@ -94,7 +94,7 @@ fn session_key(
     };
     let data_cipher = format.cipher();
     let default_cipher = data_cipher.unwrap_or(SymmetricKeyAlgorithm::AES256);
-    let mut session = (default_cipher, default_cipher.new_session_key(OsRng));
+    let mut session = (default_cipher, default_cipher.new_session_key(&mut rng()));
     let parsed = packets
         .iter()
         .filter_map(|packet| PublicKeyEncryptedSessionKey::try_from_reader(packet.header, packet.bounded_body()?).ok());

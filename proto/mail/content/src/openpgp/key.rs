@@ -2,21 +2,21 @@
 use crate::oid;
 use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest};
 use data_encoding::HEXUPPER;
+use getrandom::rand_core::CryptoRng;
 use pgp::{
     crypto::{ecc_curve::ECCCurve, ecdh, hash::HashAlgorithm, public_key::PublicKeyAlgorithm},
     errors::Result as PgpResult,
     packet::{PacketHeader, PublicKey},
     ser::Serialize,
     types::{
-        EcdhPublicParams, EcdsaPublicParams, EddsaLegacyPublicParams, EncryptionKey, EskType, Fingerprint, KeyDetails,
-        KeyId, KeyVersion, PkeskBytes, PublicParams, SignatureBytes, Tag, Timestamp, VerifyingKey,
+        EcdhPublicParamsCurve, EcdsaPublicParams, EddsaLegacyPublicParams, EncryptionKey, EskType, Fingerprint,
+        KeyDetails, KeyId, KeyVersion, PkeskBytes, PublicParams, SignatureBytes, Tag, Timestamp, VerifyingKey,
     },
 };
-use rand_core::{CryptoRng, RngCore};
 use rsa::traits::PublicKeyParts;
 use std::{io::Write, sync::Arc};
 
-const MIN_RSA_BITS: usize = 2048;
+const MIN_RSA_BITS: u32 = 2048;
 
 /// A primary key or a subkey of version 4 or 6.
 #[derive(Debug, Clone)]
@@ -68,24 +68,30 @@ impl Key {
     /// The cost of verifying a signature, in verifications with RSA of 2048 bits.
     pub(super) fn cost(&self) -> usize {
         match self.public_params() {
-            PublicParams::RSA(rsa) => rsa.key.n().bits().div_ceil(MIN_RSA_BITS).pow(2),
+            PublicParams::RSA(rsa) => rsa.key.size().div_ceil(MIN_RSA_BITS as usize / 8).pow(2),
             _ => 1,
         }
+    }
+
+    /// Whether this is an ECDH key on Curve25519 in the format of version 4 (section 5.5.5.6.1).
+    pub(super) fn is_legacy_curve25519(&self) -> bool {
+        let PublicParams::ECDH(key) = self.public_params() else { return false };
+        matches!(key.curve_params, EcdhPublicParamsCurve::Curve25519Legacy { .. })
     }
 
     /// Why the algorithm or size of this key is not accepted, as in "RSA with 1024 bits".
     pub(super) fn refused_algorithm(&self) -> Option<String> {
         let curve = match self.public_params() {
             PublicParams::RSA(rsa) => {
-                let bits = rsa.key.n().bits();
+                let bits = rsa.key.n().bit_width();
                 return (bits < MIN_RSA_BITS).then(|| format!("RSA with {bits} bits"));
             }
             PublicParams::Ed25519(_)
             | PublicParams::X25519(_)
-            | PublicParams::EdDSALegacy(EddsaLegacyPublicParams::Ed25519 { .. })
-            | PublicParams::ECDH(EcdhPublicParams::Curve25519Legacy { .. }) => return None,
+            | PublicParams::EdDSALegacy(EddsaLegacyPublicParams::Ed25519 { .. }) => return None,
+            PublicParams::ECDH(_) if self.is_legacy_curve25519() => return None,
             PublicParams::ECDSA(key) => key.curve(),
-            PublicParams::ECDH(key) => key.curve(),
+            PublicParams::ECDH(key) => key.curve_params.curve(),
             PublicParams::EdDSALegacy(_) | PublicParams::Ed448(_) | PublicParams::X448(_) => {
                 return Some("Curve448".to_owned());
             }
@@ -176,7 +182,7 @@ impl Serialize for Key {
 }
 
 impl EncryptionKey for Key {
-    fn encrypt<R: CryptoRng + RngCore>(&self, rng: R, plain: &[u8], esk_type: EskType) -> PgpResult<PkeskBytes> {
+    fn encrypt<R: CryptoRng + ?Sized>(&self, rng: &mut R, plain: &[u8], esk_type: EskType) -> PgpResult<PkeskBytes> {
         match self.public_params() {
             // The key derivation of ECDH takes the fingerprint (section 11.5).
             PublicParams::ECDH(parameters) if self.fingerprint != self.packet.fingerprint() => {

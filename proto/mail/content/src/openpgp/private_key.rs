@@ -1,7 +1,7 @@
 //! Operations with one private key.
 //!
-//! RSA runs in aws-lc-rs, because the timing of the `rsa` crate depends on the secret
-//! (RUSTSEC-2023-0071). rPGP does the rest. Both wipe a key from memory when it is dropped.
+//! RSA runs in aws-lc-rs, like all other private RSA operations of the relay. rPGP does the rest. Both wipe a key from
+//! memory when it is dropped.
 use super::key::Key;
 use aws_lc_rs::{
     digest::{Digest, SHA256},
@@ -14,11 +14,11 @@ use pgp::{
     errors::Result as PgpResult,
     packet::SecretKey,
     types::{
-        EcdhPublicParams, EcdsaPublicParams, EskType, Fingerprint, KeyDetails, KeyId, KeyVersion, Mpi, Password,
-        PkeskBytes, PlainSecretParams, PublicParams, SecretParams, SignatureBytes, SigningKey, Timestamp,
+        EcdsaPublicParams, EskType, Fingerprint, KeyDetails, KeyId, KeyVersion, Mpi, Password, PkeskBytes,
+        PlainSecretParams, PublicParams, SecretParams, SignatureBytes, SigningKey, Timestamp,
     },
 };
-use rsa::{BigUint, RsaPrivateKey, pkcs8::EncodePrivateKey, traits::PublicKeyParts};
+use rsa::{BoxedUint, pkcs8::EncodePrivateKey, traits::PublicKeyParts};
 use std::fmt;
 use zeroize::Zeroizing;
 
@@ -44,20 +44,10 @@ impl PrivateKey {
     /// algorithm is not accepted, or the secret does not belong to the public key.
     pub(super) fn new(public: Key, fields: &[u8]) -> Option<Self> {
         public.refused_algorithm().is_none().then_some(())?;
-        let parameters = secret_parameters(&public, fields)?;
-        let secret = match (&parameters, public.public_params()) {
-            (PlainSecretParams::RSA(secret), PublicParams::RSA(rsa)) => {
-                let (d, p, q, u) = secret.to_bytes().ok()?;
-                let [d, p, q, _] = [d, p, q, u].map(Zeroizing::new);
-                let [d, p, q] = [d, p, q].map(|number| BigUint::from_bytes_be(&number));
-                let n = rsa.key.n().clone();
-                let e = rsa.key.e().clone();
-                let key = RsaPrivateKey::from_components(n, e, d, vec![p, q]).ok()?;
-                let der = key.to_pkcs8_der().ok()?;
-                let decrypting = PrivateDecryptingKey::from_pkcs8(der.as_bytes()).ok()?;
-                Secret::Rsa(KeyPair::from_pkcs8(der.as_bytes()).ok()?, Pkcs1PrivateDecryptingKey::new(decrypting).ok()?)
-            }
-            (_, expected) => {
+        let secret = match public.public_params() {
+            PublicParams::RSA(rsa) => rsa_secret(&rsa.key, fields)?,
+            expected => {
+                let parameters = curve_parameters(&public, fields)?;
                 // The public half of an ECDH key has parameters that do not follow from the secret.
                 let is_ecdh = matches!(expected, PublicParams::ECDH(_));
                 (is_ecdh || PublicParams::try_from(&parameters).ok()? == *expected).then_some(())?;
@@ -108,9 +98,23 @@ impl PrivateKey {
     }
 }
 
-fn secret_parameters(public: &Key, fields: &[u8]) -> Option<PlainSecretParams> {
-    let parameters = public.public_params();
-    if let PublicParams::ECDH(EcdhPublicParams::Curve25519Legacy { .. }) = parameters {
+/// Reads the secret fields of RSA (RFC 9580 section 5.5.5.1). rPGP would refuse primes of different sizes.
+fn rsa_secret(public: &rsa::PublicKey, mut fields: &[u8]) -> Option<Secret> {
+    let mut next_number = || {
+        let bits = u16::from_be_bytes(fields.split_off(..2)?.try_into().ok()?);
+        fields.split_off(..usize::from(bits).div_ceil(8)).map(BoxedUint::from_be_slice_vartime)
+    };
+    let d = next_number()?;
+    let primes = vec![next_number()?, next_number()?];
+    let key =
+        rsa::PrivateKey::from_components_with_wide_primes(public.n().clone().get(), public.e().clone(), d, primes);
+    let der = key.ok()?.to_pkcs8_der().ok()?;
+    let decrypting = PrivateDecryptingKey::from_pkcs8(der.as_bytes()).ok()?;
+    Some(Secret::Rsa(KeyPair::from_pkcs8(der.as_bytes()).ok()?, Pkcs1PrivateDecryptingKey::new(decrypting).ok()?))
+}
+
+fn curve_parameters(public: &Key, fields: &[u8]) -> Option<PlainSecretParams> {
+    if public.is_legacy_curve25519() {
         // rPGP pads a secret with leading zero bytes at the wrong end. Programs that do not clamp
         // the secret write one such key in 256.
         let number = left_padded(Mpi::try_from_reader(fields).ok()?.as_ref(), 32)?;
@@ -120,7 +124,7 @@ fn secret_parameters(public: &Key, fields: &[u8]) -> Option<PlainSecretParams> {
     }
     let version = public.version();
     let algorithm = public.algorithm();
-    PlainSecretParams::try_from_reader_no_checksum(fields, version, algorithm, parameters).ok()
+    PlainSecretParams::try_from_reader_no_checksum(fields, version, algorithm, public.public_params()).ok()
 }
 
 fn left_padded(number: &[u8], length: usize) -> Option<Zeroizing<Vec<u8>>> {
@@ -179,5 +183,38 @@ impl KeyDetails for PrivateKey {
 
     fn public_params(&self) -> &PublicParams {
         self.public.public_params()
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "tests")]
+mod tests {
+    use super::*;
+    use num_bigint::BigUint;
+    use pgp::{ser::Serialize, types::VerifyingKey};
+
+    fn fields(numbers: &[&BigUint]) -> Vec<u8> {
+        numbers.iter().flat_map(|number| Mpi::from_slice(&number.to_bytes_be()).to_bytes().unwrap()).collect()
+    }
+
+    #[test]
+    fn the_primes_of_an_rsa_key_may_differ_in_size_but_must_be_its_own() {
+        // Both are Mersenne primes.
+        let [p, q] = [1279, 2203].map(|bits| (BigUint::from(1u8) << bits) - 1u8);
+        let e = BigUint::from(65537u32);
+        let d = e.modinv(&((&p - 1u8) * (&q - 1u8))).unwrap();
+        let packet = [vec![4, 0, 0, 0, 1, 1], fields(&[&(&p * &q), &e])].concat();
+        let public = Key::read(&mut &packet[..]).unwrap();
+        let read = |secret: &[u8]| PrivateKey::new(public.clone(), secret);
+
+        let secret = fields(&[&d, &p, &q, &p.modinv(&q).unwrap()]);
+        let signature = read(&secret).unwrap().sign(&Password::empty(), HashAlgorithm::Sha256, &[7; 32]).unwrap();
+        public.verify(HashAlgorithm::Sha256, &[7; 32], &signature).unwrap();
+
+        let zero = BigUint::ZERO;
+        for wrong in [[&d, &p, &p], [&e, &p, &q], [&zero, &p, &q], [&d, &zero, &zero]] {
+            assert!(read(&fields(&wrong)).is_none());
+        }
+        assert!(read(&secret[..500]).is_none());
     }
 }

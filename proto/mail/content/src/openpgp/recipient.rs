@@ -1,5 +1,5 @@
 //! Encryption for the keys of recipients (RFC 9580 sections 5.1 and 5.13).
-use super::{Certificate, is_aes, key::Key};
+use super::{Certificate, is_aes, key::Key, rng};
 use pgp::{
     crypto::{
         aead::{AeadAlgorithm, ChunkSize},
@@ -10,9 +10,8 @@ use pgp::{
     errors::Result as PgpResult,
     packet::{LiteralData, Packet, PublicKeyEncryptedSessionKey, SymEncryptedProtectedData},
     ser::Serialize,
-    types::{EcdhPublicParams, Fingerprint, KeyDetails, PublicParams},
+    types::{Fingerprint, KeyDetails, PublicParams},
 };
-use rand_core::OsRng;
 
 const CIPHER: SymmetricKeyAlgorithm = SymmetricKeyAlgorithm::AES256;
 
@@ -44,18 +43,12 @@ impl RecipientKey {
 }
 
 fn can_encrypt(key: &Key) -> bool {
-    use EcdhPublicParams::{Curve25519Legacy, P256, P384, P521};
     use HashAlgorithm::{Sha256, Sha384, Sha512};
     key.refused_algorithm().is_none()
         && match key.public_params() {
             PublicParams::RSA(_) => key.algorithm() != PublicKeyAlgorithm::RSASign,
             PublicParams::X25519(_) => true,
-            PublicParams::ECDH(
-                Curve25519Legacy { hash, alg_sym, .. }
-                | P256 { hash, alg_sym, .. }
-                | P384 { hash, alg_sym, .. }
-                | P521 { hash, alg_sym, .. },
-            ) => matches!(hash, Sha256 | Sha384 | Sha512) && is_aes(*alg_sym),
+            PublicParams::ECDH(ecdh) => matches!(ecdh.hash, Sha256 | Sha384 | Sha512) && is_aes(ecdh.alg_sym),
             _ => false,
         }
 }
@@ -64,15 +57,15 @@ fn can_encrypt(key: &Key) -> bool {
 /// version 2 with OCB if all recipients read that, and otherwise version 1, which every program
 /// reads.
 pub(crate) fn encrypt(content: Vec<u8>, keys: &[RecipientKey]) -> PgpResult<Vec<Packet>> {
-    let session_key = CIPHER.new_session_key(OsRng);
+    let session_key = CIPHER.new_session_key(&mut rng());
     let use_v2 = keys.iter().all(|key| key.reads_seipd_v2);
     let mut packets = Vec::with_capacity(keys.len() + 1);
     for recipient in keys {
         let key = &recipient.key;
         packets.push(Packet::from(if use_v2 {
-            PublicKeyEncryptedSessionKey::from_session_key_v6(OsRng, &session_key, key, false)?
+            PublicKeyEncryptedSessionKey::from_session_key_v6(&mut rng(), &session_key, key, false)?
         } else {
-            PublicKeyEncryptedSessionKey::from_session_key_v3(OsRng, &session_key, CIPHER, key, false)?
+            PublicKeyEncryptedSessionKey::from_session_key_v3(&mut rng(), &session_key, CIPHER, key, false)?
         }));
     }
     let literal = Packet::from(LiteralData::from_bytes("", content.into())?).to_bytes()?;
@@ -80,9 +73,9 @@ pub(crate) fn encrypt(content: Vec<u8>, keys: &[RecipientKey]) -> PgpResult<Vec<
     packets.push(Packet::from(if use_v2 {
         let mode = AeadAlgorithm::Ocb;
         let chunk = ChunkSize::C256KiB;
-        SymEncryptedProtectedData::encrypt_seipdv2(OsRng, CIPHER, mode, chunk, key, &literal)?
+        SymEncryptedProtectedData::encrypt_seipdv2(&mut rng(), CIPHER, mode, chunk, key, &literal)?
     } else {
-        SymEncryptedProtectedData::encrypt_seipdv1(OsRng, CIPHER, key, &literal)?
+        SymEncryptedProtectedData::encrypt_seipdv1(&mut rng(), CIPHER, key, &literal)?
     }));
     Ok(packets)
 }

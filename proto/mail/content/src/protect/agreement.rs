@@ -8,13 +8,14 @@ use crate::{
     keys::{Curve, PublicKey},
     oid,
 };
-use aes_kw::{KekAes128, KekAes192, KekAes256};
+use aes_kw::{IV_LEN, KeyInit, KwAes128, KwAes192, KwAes256, KwpAes128, KwpAes192, KwpAes256};
 use aws_lc_rs::{
     agreement::{self, ECDH_P256, ECDH_P384, ECDH_P521, EphemeralPrivateKey, PrivateKey, UnparsedPublicKey},
     digest::{self, SHA1_FOR_LEGACY_USE_ONLY, SHA224, SHA256, SHA384, SHA512, digest},
     rand::SystemRandom,
 };
 use rustls_pki_types::PrivateKeyDer;
+use zeroize::Zeroizing;
 
 /// `KeyAgreeRecipientInfo` among the recipients (RFC 5652 section 6.2).
 pub(super) const KEY_AGREE_RECIPIENT: u8 = ber::context(1);
@@ -63,8 +64,9 @@ impl Point {
         let theirs = UnparsedPublicKey::new(algorithm(self.curve), &self.bytes);
         let wrapped = agreement::agree_ephemeral(own, theirs, (), |shared| {
             let key = wrapping_key(hash, 32, shared, &wrap, None).ok_or(())?;
-            let key = KekAes256::try_from(&key[..]).map_err(drop)?;
-            key.wrap_vec(session).map_err(drop)
+            let key = KwAes256::new_from_slice(&key).map_err(drop)?;
+            let mut buffer = vec![0; session.len() + IV_LEN];
+            key.wrap_key(session, &mut buffer).map(<[u8]>::to_vec).map_err(drop)
         });
         let recipient =
             sequence(&[&issuer_and_serial(certificate).ok()?, &ber::encode(ber::OCTET_STRING, &wrapped.ok()?)]);
@@ -168,19 +170,21 @@ impl AgreementKey {
         });
         // A wrapped AES key has 8 bytes more than the key.
         matches!(encrypted_key.len(), 24 | 32 | 40).then_some(())?;
-        unwrap_key(&key.ok()?, is_padded, encrypted_key).ok()
+        unwrap_key(&key.ok()?, is_padded, encrypted_key)
     }
 }
 
-fn unwrap_key(key: &[u8], is_padded: bool, wrapped: &[u8]) -> aes_kw::Result<Vec<u8>> {
-    match (key.len(), is_padded) {
-        (16, false) => KekAes128::try_from(key)?.unwrap_vec(wrapped),
-        (24, false) => KekAes192::try_from(key)?.unwrap_vec(wrapped),
-        (_, false) => KekAes256::try_from(key)?.unwrap_vec(wrapped),
-        (16, true) => KekAes128::try_from(key)?.unwrap_with_padding_vec(wrapped),
-        (24, true) => KekAes192::try_from(key)?.unwrap_with_padding_vec(wrapped),
-        (_, true) => KekAes256::try_from(key)?.unwrap_with_padding_vec(wrapped),
-    }
+fn unwrap_key(key: &[u8], is_padded: bool, wrapped: &[u8]) -> Option<Vec<u8>> {
+    let mut buffer = Zeroizing::new(vec![0; wrapped.len()]);
+    let unwrapped = match (key.len(), is_padded) {
+        (16, false) => KwAes128::new_from_slice(key).ok()?.unwrap_key(wrapped, &mut buffer),
+        (24, false) => KwAes192::new_from_slice(key).ok()?.unwrap_key(wrapped, &mut buffer),
+        (_, false) => KwAes256::new_from_slice(key).ok()?.unwrap_key(wrapped, &mut buffer),
+        (16, true) => KwpAes128::new_from_slice(key).ok()?.unwrap_key(wrapped, &mut buffer),
+        (24, true) => KwpAes192::new_from_slice(key).ok()?.unwrap_key(wrapped, &mut buffer),
+        (_, true) => KwpAes256::new_from_slice(key).ok()?.unwrap_key(wrapped, &mut buffer),
+    };
+    unwrapped.ok().map(<[u8]>::to_vec)
 }
 
 /// Derives a key-encryption key of `length` bytes from the shared secret (RFC 5753 section 7.2,

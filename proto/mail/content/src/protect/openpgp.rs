@@ -2,11 +2,11 @@
 use super::{Format, ProtectError, Split, smtp_form::for_smtp, split};
 use crate::{
     armor::{self, Serialized},
-    openpgp::{OpenpgpKey, Plaintext, RecipientKey, encrypt},
+    openpgp::{OpenpgpKey, Plaintext, RecipientKey, encrypt, rng},
 };
 use data_encoding::HEXLOWER;
+use getrandom::rand_core::Rng;
 use pgp::{armor::BlockType, ser::Serialize};
-use rand_core::{OsRng, RngCore};
 
 /// Like [`Format::sign_openpgp`], in the default format.
 pub fn sign_openpgp(message: &[u8], key: &OpenpgpKey, now: u64) -> Result<Vec<u8>, ProtectError> {
@@ -35,7 +35,7 @@ impl Format {
         let failed = || ProtectError::new("it cannot be encrypted");
         let packets = encrypt(content, keys).map_err(|_| failed())?;
         let mut random = [0; 20];
-        OsRng.fill_bytes(&mut random);
+        rng().fill_bytes(&mut random);
         let boundary = format!("=_{}", HEXLOWER.encode(&random));
         let head = format!(
             "Content-Type: multipart/encrypted; protocol=\"application/pgp-encrypted\";\r\n\

@@ -5,6 +5,7 @@ use crate::{
     armor::{self, Serialized},
     decrypt, encrypt_openpgp, oid, openpgp, sign_openpgp,
 };
+use aes_kw::{KeyInit, KwAes128};
 use aws_lc_rs::{
     agreement::{self, PrivateKey, UnparsedPublicKey, X25519},
     digest::{SHA1_FOR_LEGACY_USE_ONLY, SHA256, digest},
@@ -137,9 +138,10 @@ impl TestKey {
         let sender = b"Anonymous Sender    ";
         let input = [&[0, 0, 0, 1][..], &shared, &[10], &curve, &[18, 3, 1, 8, 7], sender, &name];
         let wrapping = digest(&SHA256, &input.concat());
-        let wrapping = aes_kw::KekAes128::try_from(&wrapping.as_ref()[..16]).unwrap();
+        let wrapping = KwAes128::new_from_slice(&wrapping.as_ref()[..16]).unwrap();
         let padded = [&[7][..], &SESSION_KEY, &[0, 9 * 16], &[5; 5]].concat();
-        let wrapped = wrapping.wrap_vec(&padded).unwrap();
+        let mut wrapped = [0; 32];
+        wrapping.wrap_key(&padded, &mut wrapped).unwrap();
         let point = mpi(&[&[0x40], point.as_ref()].concat());
         let body = [&[3], &name[12..], &[18], &point, &[32], &wrapped].concat();
         packet(Tag::PublicKeyEncryptedSessionKey, &body)
