@@ -119,9 +119,11 @@ pub(crate) fn begins_field(line: &[u8]) -> bool {
     matches!(Line::classify(&plain(beginning)), Some(Line::Field { .. }))
 }
 
-/// Splits a field into its name, including the colon, and its value.
+/// Splits a field into its name, including the colon, and its value. The name is empty if it would be too long,
+/// as it may be in a mailbox separator.
 pub(crate) fn name_and_value(lines: &[u8]) -> (&[u8], &[u8]) {
-    lines.split_at(memchr(b':', lines).map_or(0, |colon| colon + 1))
+    let beginning = lines.get(..MAX_NAME_BYTES).unwrap_or(lines);
+    lines.split_at(memchr(b':', beginning).map_or(0, |colon| colon + 1))
 }
 
 /// Unfolds a field value by removing its line breaks (RFC 5322 section 2.2.3).

@@ -230,3 +230,9 @@ fn long_fields_are_folded_at_white_space() {
     let folded = field(&format!("To: {names}z@x.example"));
     assert_eq!(folded.matches("=?utf-8?B?TcO8bGxlciwgSsO2cmc=?= <j@x.example>,").count(), 4000);
 }
+
+#[test]
+fn a_long_mailbox_separator_is_folded_although_it_has_a_colon() {
+    let out = text(format!("From {} 12:00\r\nSubject: x\r\n\r\nbody\r\n", "a".repeat(1000)));
+    assert!(out.contains("12:00\r\nSubject: x\r\n"), "{out}");
+}
